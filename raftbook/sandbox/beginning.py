@@ -1,4 +1,4 @@
-"""Writes the folders from which the nodes start, also after a reset: a snapshot, and a history with past trades."""
+"""Writes the nodes' initial data folders, which each reset reuses: a snapshot, and a database of past trades."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     state = StateMachine()
     exchange = state.exchange
     founding = [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in config.nodes), *config.founding_commands]
-    # The traders are the whole market, so they have no limits.
+    # The simulated traders provide all liquidity, so they get no account limits.
     founding += [*config.founding_limits, *(SetAccountLimits(account, 0, 0) for account in TRADERS)]
     for node in config.nodes:  # Log the signing keys now, so that a reset keeps the list of voters.
         with closing(FileDisk(config.node_folder(node.id, folder), "os")) as disk:
@@ -92,7 +92,7 @@ def _accepted(result: EntryResult) -> EntryResult:
 
 
 def _keep(store: Store, state: StateMachine, results: list[EntryResult]) -> None:
-    """Moves the trades and transfers of the results into the history."""
+    """Writes the trades and transfers in `results` to the history database, and clears `results`."""
     events = b"".join([result.events for result in results])
     store.add(state.index, items_of(events, sum(result.event_count for result in results), b"", 0), state.chain_digest)
     results.clear()

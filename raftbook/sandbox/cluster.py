@@ -1,4 +1,4 @@
-"""The processes of a sandbox's nodes, as the director sees them."""
+"""Starts, calls and kills a sandbox's node processes, for the controlling process (director.py)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _POLL_S: Final = 0.02
 
 
 class Nodes:
-    """Starts and calls the nodes. `handlers` answer their calls. If one dies, a task raises NodeFailedError."""
+    """Starts and calls the node processes. `handlers` answer their calls. A node's death raises NodeFailedError."""
 
     def __init__(self, folder: Path, tasks: asyncio.TaskGroup, handlers: Handlers, network: PeerNetwork) -> None:
         self._network = network
@@ -37,7 +37,7 @@ class Nodes:
         self.serving: set[str] = set()
         """The nodes that run, and have opened their folders."""
         self.cut_off: str | None = None
-        """The lone node of a partition, until it has caught up again."""
+        """The node that a partition fault has isolated. It stays set until that node has caught up again."""
 
     @property
     def connected(self) -> set[str]:

@@ -34,9 +34,9 @@ from raftbook.trials.processes.local_cluster import ended_at_once
 from raftbook.trials.processes.peer_network import PeerNetwork
 
 _STEP_S: Final = 1.0
-"""The interval between two steps of the traders."""
+"""The interval at which the simulated traders act."""
 _TICK_S: Final = 0.25
-"""The interval between two steps of a recording, or of a gradual price move."""
+"""The interval between price updates while recorded prices are played, or while a price moves gradually."""
 _DOWN_S: Final = 3.0
 """How long a killed leader stays down, unless the fault says otherwise."""
 _POLL_S: Final = 0.02
@@ -50,7 +50,7 @@ async def running(
 ) -> AsyncIterator[Director]:
     """Runs a sandbox in a temporary folder. Raises a RaftbookError, also if a node fails later.
 
-    `markets` replace the usual ones. The traders send at most `commands_per_s`.
+    `markets` replace the default markets. The simulated traders send at most `commands_per_s`.
     """
     with tempfile.TemporaryDirectory(prefix="raftbook-sandbox-", ignore_cleanup_errors=True) as folder:
         with ended_at_once():  # A large file of prices takes minutes.
@@ -96,7 +96,7 @@ class Director:
         self._prices.fixed = {symbol: plan.prices[symbol] for symbol in plan.recordings}
         self._playbacks = {symbol: Playback(recording.path()) for symbol, recording in plan.recordings.items()}
         self._gaps: set[str] = set()
-        """The symbols whose price must still jump. A halt or a failover can delay that."""
+        """The symbols with a recorded price gap that has not been traded yet. A halt or a failover can delay it."""
         self._steps_at = time.monotonic() + _STEP_S
 
     async def start(self) -> None:
@@ -140,7 +140,7 @@ class Director:
         }
 
     def narrate(self) -> None:
-        """Shows faults, resets and leaders from now on, if standard error is a terminal."""
+        """Starts logging faults, resets and leader changes for the user, if standard error is a terminal."""
         if wants_short_form(os.environ, sys.stderr):
             configure_logs("sandbox", os.environ)
             self._narration = self._tasks.create_task(self._narrate_leaders())
@@ -163,7 +163,7 @@ class Director:
         while True:
             await asyncio.sleep(_TICK_S if self._playbacks else max(_POLL_S, self._steps_at - time.monotonic()))
             async with self._lock:
-                # If the machine was suspended or cannot keep up, the recording waits.
+                # Cap the elapsed time, so that playback pauses if the machine was suspended or is too slow.
                 played_s, played_at = min(time.monotonic() - played_at, _STEP_S), time.monotonic()
                 for symbol, playback in self._playbacks.items():
                     for price, is_gap in playback.advance(played_s * self.plan.speed):
@@ -187,7 +187,7 @@ class Director:
         self._steps_at = time.monotonic() + max(_STEP_S, command_count / self._commands_per_s)
 
     async def _follow(self, symbol: str) -> None:
-        """Trades at the price that the symbol should have, if it can trade now."""
+        """Makes the simulated traders move the symbol to its target price. Does nothing if it cannot trade now."""
         with contextlib.suppress(RaftbookError):
             await self._nodes.call_one("move", symbol, self._prices.of(symbol), symbol in self._gaps)
             self._gaps.discard(symbol)
@@ -210,7 +210,7 @@ class Director:
                 return {"symbol": symbol, "price": f"{Decimal(text):.{instrument.price_decimals}f}"}
 
     async def _move(self, symbol: str, price: float) -> None:
-        """Moves the price, and related symbols so that cross rates agree. Ends its playback, and pauses the traders."""
+        """Moves the price, and related symbols to keep cross rates. Ends its playback, and pauses the traders."""
         index = await self._nodes.call_one("move", symbol, price)
         self._playbacks.pop(symbol, None)
         for other, wanted in self._prices.move(symbol, price).items():
@@ -237,7 +237,7 @@ class Director:
     # Faults.
 
     async def add_fault(self, document: Mapping[str, object], asked_at: str = "") -> dict[str, object]:
-        """Starts a fault. `asked_at` is the node that got the request. If it is to be killed, it answers first."""
+        """Starts a fault. `asked_at` is the node that got the request; if it must be killed, it answers first."""
         fault = msgspec.convert(document, Fault)
         if fault.kind == "kill_leader":
             return {**document, "killed": await self.kill_leader(fault.seconds, asked_at)}
@@ -302,7 +302,7 @@ class Director:
         narrator.info("%s is connected again", node_id)
 
     async def _leader_to_fail(self) -> str:
-        """Returns the leader that all nodes name. Refuses while a node is away."""
+        """Waits until all nodes agree on the leader, and returns it. Raises a 409 if a node is down or cut off."""
         if len(self._nodes.connected) < len(self.urls):
             away = f"{self._nodes.cut_off} is cut off" if self._nodes.cut_off else "a killed leader is not back yet"
             raise ProblemError(409, "majority_needed", f"{away}; wait, or bring it back with DELETE /sandbox/faults")

@@ -60,7 +60,7 @@ _ERRORS: Final = (
     errors.Fault(400, -2010, "Account has insufficient balance for requested action."),
 )
 ERRORS: Final = {error.code: error for error in sorted(_ERRORS, key=lambda error: -error.code)}
-"""The answers of the fault `error`, by their codes."""
+"""The Binance errors that a fault of the kind `error` can return, by error code."""
 
 
 class _Fields(NamedTuple):
@@ -111,7 +111,7 @@ class Fault(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Visitor(msgspec.Struct):
-    """A request, as faults see it. A request on Binance's WebSocket API has the path and method of its HTTP form."""
+    """The request attributes that faults match on. A WebSocket API request uses its HTTP twin's path and method."""
 
     path: str
     method: str
@@ -140,7 +140,7 @@ class Faults:
         return [one.fault for one in self._current(now)]
 
     def unused(self, now: float) -> list[Fault]:
-        """The faults that still wait, and have affected no request."""
+        """Returns the pending faults that have not affected any request yet."""
         return [one.fault for one in self._current(now) if not one.is_used]
 
     def add(self, fault: Fault, now: float) -> None:
@@ -158,7 +158,11 @@ class Faults:
             self._waiting.append(_Waiting(msgspec.structs.replace(fault, count=fault.count or 1)))
 
     def take(self, visitor: Visitor, now: float) -> Fault | None:
-        """The fault of this request. Only signed requests use up `clock`, and `lagging_reads` gives way to others."""
+        """Returns the fault for this request, if any, and counts one use of it.
+
+        `lagging_reads` is never used up, nor is `clock` by an unsigned request. These apply only if no other fault
+        does.
+        """
         lasting = None
         for one in self._current(now):
             fault = one.fault

@@ -1,4 +1,4 @@
-"""The traders of the sandbox as clients of any cluster. They enter orders and cancels, and never move money."""
+"""Runs the sandbox's simulated traders as clients of any cluster. They send orders and cancels, and move no money."""
 
 from __future__ import annotations
 
@@ -38,18 +38,18 @@ _RACES: Final = (
     "instrument_in_auction",
     "instrument_ended",
 )
-"""Refusals that only mean that the market has changed since it was read. The next step handles them."""
+"""Rejection reasons that only mean that the market changed after it was read. The next step recovers from them."""
 _LASTING_PROBLEMS: Final = (400, 401, 403, 404)
 
 
 class _Market:
-    """The target price of one instrument."""
+    """Tracks the price at which the simulated traders aim in one instrument."""
 
     def __init__(self, instrument: Instrument, price: int, size: int | None, trade_id: int, seed: object) -> None:
         self.instrument, self.size, self.trade_id = instrument, size, trade_id
         self.status: TradingStatus | None = None
         self.first_size: int | None = None
-        """The first usual quote size. It scales all price pushes, so a sale undoes an equal purchase."""
+        """The initial quote size. All price impact is measured against it, so a sale undoes an equal purchase."""
         pair = Pair("base", "quote", instrument.tick_size)
         self._prices = Prices({instrument.symbol: pair}, {"base": price, "quote": 1}, f"{seed} {instrument.symbol}")
 
@@ -72,9 +72,9 @@ class _Market:
 
 
 class Guests:
-    """Runs the traders through a client. `accounts` are the maker's, and optionally the taker's.
+    """Runs a simulated market maker and an optional taker through a client. `accounts` are theirs, in that order.
 
-    `on_status` gets a symbol and its status whenever that changes. `on_trouble` gets a sentence, once for each cause.
+    `on_status` is called with a symbol and its new status. `on_trouble` is called with a message, once per cause.
     """
 
     def __init__(
@@ -94,7 +94,7 @@ class Guests:
     async def join(self, symbols: Sequence[str], price: Decimal | None, quantity: Decimal | None) -> None:
         """Checks the symbols, price, quantity and accounts, and enters no order. Raises a RaftbookError."""
         for symbol in symbols:
-            listed = await self._instruments(symbol) or await self._instruments(None)  # For a near name in errors.
+            listed = await self._instruments(symbol) or await self._instruments(None)  # All, to suggest a name.
             check_symbol(symbol, listed)
             instrument = instrument_from(listed[symbol])
             if listed[symbol]["status"] == TradingStatus.ENDED.label:
@@ -158,7 +158,7 @@ class Guests:
         await self._guard()
         orders = await client.orders(account=self._accounts[0], symbol=symbol, **self._fresh())
         holdings = {account: await self._holdings(account, instrument) for account in self._accounts}
-        book["log_index"] = client.log_index  # `_guard` has raised it, so each step's order ids are new.
+        book["log_index"] = client.log_index  # Order ids contain this index, which grows in every step.
         view = ClientView(
             instrument,
             book,
@@ -179,7 +179,7 @@ class Guests:
         }
         for reason, report in refusals.items():
             self._tell_once(f"an order in {symbol} was refused: {report.get('detail', reason)}", reason, symbol)
-        if refusals:  # Its limits may have changed.
+        if refusals:  # The instrument's limits may have changed.
             market.instrument = instrument_from((await self._instruments(symbol))[symbol])
 
     async def leave(self) -> None:
@@ -189,7 +189,7 @@ class Guests:
             async with asyncio.timeout(GUARD_S):
                 reports = [await client.cancel_all(maker, symbol=symbol) for symbol in self._markets]
                 is_done = all(one["status"] == "accepted" or one["reason"] == "instrument_ended" for one in reports)
-                await client.cancel_after(maker, 0 if is_done else 1)  # This works in a closed instrument too.
+                await client.cancel_after(maker, 0 if is_done else 1)  # This also works if the market is closed.
         except (RaftbookError, TimeoutError) as error:
             cause = str(error) or "the cluster does not answer"
             self._on_trouble(f"the quotes could not be canceled ({cause}); the exchange does it within {GUARD_S} s")
@@ -233,7 +233,7 @@ def _price_of(trade: Trade, instrument: Instrument) -> int:
 
 
 def _bought(trade: Trade, instrument: Instrument, accounts: Sequence[str]) -> int:
-    """The quantity that a user has bought from the traders in this trade. A sale counts as negative."""
+    """Returns the quantity that a user bought from the simulated traders in this trade; negative for a sale."""
     role = (trade.get("maker_account") in accounts) - (trade.get("taker_account") in accounts)
     quantity = int(Decimal(trade["quantity"]).scaleb(instrument.quantity_decimals))
     return role * SIGN[Side[trade["taker_side"].upper()]] * quantity

@@ -1,4 +1,4 @@
-"""Binance's host names. `raftbook sandbox run` leads them all to the sandbox, which trades only at those for spot."""
+"""Binance's host names. `raftbook sandbox run` routes all to the sandbox, but only the spot hosts serve trading."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The calls between the director and a node: lines of JSON on a pair of sockets. Each side can call the other."""
+"""Two-way RPC between the sandbox's controlling process (director.py) and a node: JSON lines on a socket pair."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LONGEST_LINE_BYTES: Final = 16 << 20
 
 
 class Link:
-    """One end of the connection between the director and a node. `serve` must run while you use it."""
+    """One end of the RPC connection to or from a sandbox node. `call` works only while `serve` is running."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -31,7 +31,7 @@ class Link:
         return cls(*await asyncio.open_connection(sock=connection, limit=_LONGEST_LINE_BYTES))
 
     async def call(self, name: str, *arguments: object) -> Any:
-        """Calls a remote handler. Raises its RaftbookError as a problem, or UnreachableError if its process ended."""
+        """Calls a remote handler. Raises ProblemError if it fails, or UnreachableError if its process has ended."""
         kind, content = "ended", []
         if not self._writer.is_closing():
             number = next(self._numbers)
@@ -48,7 +48,7 @@ class Link:
         return content
 
     async def serve(self, handlers: Handlers) -> None:
-        """Returns when the other side has ended. Raises what a handler raises, unless that is a RaftbookError."""
+        """Handles incoming messages until the other side ends. Propagates handler errors other than RaftbookError."""
         try:
             async with asyncio.TaskGroup() as answers:
                 while (line := await self._read_line()).endswith(b"\n"):

@@ -34,4 +34,4 @@ def ccxt_addresses(url: str) -> dict[str, object]:
 
 
 CCXT_OPTIONS = {"fetchMarkets": {"types": ["spot"]}, "fetchMargins": False, "fetchCurrencies": False}
-"""With these, ccxt asks only for spot markets."""
+"""The options that make ccxt load only spot markets."""

@@ -65,7 +65,7 @@ _STAND_INS: Final = {
 
 
 class Plan(NamedTuple):
-    """Everything needed to start a sandbox. `config` is the nodes'. `prices` and `values` are the initial ones."""
+    """Everything needed to start a sandbox. `prices` (by symbol) and `values` (by asset) are the initial ones."""
 
     config: Config
     pairs: dict[str, Pair]
@@ -80,7 +80,7 @@ class Plan(NamedTuple):
 
 
 def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> Plan:
-    """Builds the plan, with its files in `folder`. `markets` replace the usual ones. Raises a RaftbookError."""
+    """Builds the plan, with its files in `folder`. `markets` replace the default markets. Raises a RaftbookError."""
     _check(options)
     addresses = _nodes(options)
     wanted = [*dict.fromkeys(symbol.strip().replace("/", "") for symbol in options.symbols)]
@@ -180,7 +180,7 @@ def _nodes(options: Options) -> tuple[NodeConfig, ...]:
 def _recordings(
     options: Options, symbols: Sequence[str], wanted: Sequence[str], folder: Path, *, may_add: bool
 ) -> tuple[dict[str, Recording], dict[AddInstrument, SymbolRules]]:
-    """The recordings by symbol. If it `may_add`, also the instruments that `symbols` lack, with their rules."""
+    """Reads the `--prices` files. Returns ({symbol: recording}, {new instrument: rules}); new ones need `may_add`."""
     added: dict[AddInstrument, SymbolRules] = {}
     recordings: dict[str, Recording] = {}
     for number, text in enumerate(options.prices):

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from raftbook.sandbox.handle import Sandbox
 
 
-# pytest rewrites the assertions in all packages that come with a plugin. It would compile most of raftbook again, and
-# that code is slower. There is no public way to decline this.
+# Stop pytest from rewriting the assertions in our packages, as it does for every package with a plugin. It would
+# recompile most of raftbook into slower code. There is no public way to opt out.
 for _finder in sys.meta_path:
     getattr(_finder, "_must_rewrite", set()).difference_update(("raftbook", "raftbook_bench", "cli"))
 
@@ -38,7 +38,7 @@ def _raftbook_sandbox_process(raftbook_sandbox_options: dict[str, object]) -> It
 
 @pytest.fixture
 def raftbook_sandbox(_raftbook_sandbox_process: Sandbox) -> Iterator[Sandbox]:
-    """A still sandbox, as it was at its start. All tests of a process share it.
+    """A sandbox whose prices stand still, reset before each test. All tests of a process share it.
 
     It warns if a fault of the test has affected no request.
     """

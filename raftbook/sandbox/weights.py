@@ -20,7 +20,7 @@ FREE_IF_DONE: Final = frozenset(
         "orderList.cancel",
     ]
 )
-"""The requests that weigh 1 if they fail, and nothing otherwise."""
+"""The requests whose weight is 0 if they succeed, and 1 if they fail."""
 CONNECTION_WEIGHT: Final = 2
 """The weight of a new connection to /ws-api."""
 
@@ -39,7 +39,7 @@ _FIXED: Final = {name: weight for weight, names in _NAMES.items() for name in na
 
 
 def weight_of(name: str, given: Mapping[str, str]) -> int | None:
-    """Returns None for a request that has no weight in the spot API. `given` are its parameters, not checked yet."""
+    """Returns a request's weight, or None if the spot API lacks it. `given` are its unvalidated parameters."""
     if name in FREE_IF_DONE:
         return 1
     symbols = 1 if "symbol" in given else given["symbols"].count(",") + 1 if "symbols" in given else None

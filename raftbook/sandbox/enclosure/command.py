@@ -1,4 +1,4 @@
-"""Runs a command against a sandbox, as a shell would, and ends what it leaves behind."""
+"""Runs a command against a sandbox, as a shell would, and kills any processes that it leaves behind."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PASSED_ON: Final = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUI
 _BY_SIGNAL: Final = 128
 _SET_SIGNAL_AT_PARENTS_END: Final = 1
 _ADOPT_ORPHANS: Final = 36
-"""This constant and _SET_SIGNAL_AT_PARENTS_END are options of prctl(2)."""
+"""The prctl(2) option PR_SET_CHILD_SUBREAPER. The constant above is PR_SET_PDEATHSIG."""
 _MOST_PORTS: Final = 32
 _LAST_PORT: Final = 65_535
 
@@ -51,10 +51,10 @@ def check_ports(reached: Collection[int], published: Collection[int], taken: Col
 def enclosed(
     sandbox: Sandbox, command: Sequence[str] = (), reached: Collection[int] = (), published: Collection[int] = ()
 ) -> Iterator[dict[str, str]]:
-    """Moves this process into a network with nothing but the sandbox, for good. Yields the environment for a command.
+    """Moves this process permanently into a network that reaches only the sandbox. Yields the command's environment.
 
-    The sandbox's own addresses work there too, and so do the `reached` ports of the machine's loopback. The `published`
-    ports lead the other way. Raises a RaftbookError if the system does not allow it.
+    The sandbox's own addresses work inside, and so do the `reached` ports of the host's loopback. The `published` ports
+    are forwarded from the host to the inside. Raises a RaftbookError if the system does not allow this.
     """
     api = [("127.0.0.1", _port_of(url)) for url in sandbox.urls]
     ways = {port: Way([("127.0.0.1", port)]) for port in map(_port_of, (*sandbox.urls, *sandbox.fix_addresses))}
@@ -93,7 +93,7 @@ def _publish(port: int) -> socket.socket:
 
 @contextlib.contextmanager
 def _relay(folder: Path) -> Iterator[socket.socket]:
-    """Starts a relay in the present network of this process. Yields the socket that controls it."""
+    """Starts a TCP forwarding process (relay.py) in the current network namespace. Yields its control socket."""
     control, of_relay = socket.socketpair()
     with of_relay:
         relay = subprocess.Popen(  # noqa: S603 (it runs our own module)
@@ -117,7 +117,7 @@ def _port_of(address: str) -> int:
 def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Callable[[str], None]) -> int:
     """Returns the command's exit code, or 128 plus the signal that ended it. Raises OSError if it cannot start.
 
-    Signals that end programs go to the command alone, so it can still cancel its orders. `tell` gets a note
+    Termination signals go only to the command, so that it can still cancel its orders. `tell` gets a message
     if processes are left behind.
     """
     own_children = _children()
@@ -137,13 +137,13 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Ca
                 for orphan in _children() - own_children - {process.pid}:
                     os.waitpid(orphan, os.WNOHANG)
             elif received.si_code <= 0 or (received.si_signo == signal.SIGHUP and os.getsid(0) == os.getpid()):
-                # The command gets terminal signals itself, except a session leader's hangup. Forward the others.
+                # Forward the signal. The terminal sends its own to the command, except a session leader's SIGHUP.
                 process.send_signal(received.si_signo)
         return code if code >= 0 else _BY_SIGNAL - code
     finally:
         killed = _end_all_but(own_children)
         while signal.sigtimedwait(awaited, 0) is not None:
-            pass  # These were meant for the command.
+            pass  # Discard pending signals, which were meant for the command.
         signal.pthread_sigmask(signal.SIG_SETMASK, usual_mask)
         if killed:
             what = "1 process" if killed == 1 else f"{killed} processes"
@@ -153,7 +153,7 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Ca
 def _children() -> set[int]:
     found = set()
     for status in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):  # It has ended.
+        with contextlib.suppress(OSError):  # The process has ended.
             if int(status.read_bytes().rpartition(b")")[2].split()[1]) == os.getpid():
                 found.add(int(status.parent.name))
     return found

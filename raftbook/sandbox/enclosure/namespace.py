@@ -38,7 +38,7 @@ def check_system() -> None:
 
 
 def enter(hosts: Iterable[str], folder: Path) -> None:
-    """Enters the namespaces, where `hosts` resolve to 127.0.0.1 and outside names fail. Only one thread may run.
+    """Enters the namespaces, where `hosts` resolve to 127.0.0.1 and outside names fail. Needs a single thread.
 
     Raises ConfigError if the system does not allow it. The process keeps its user and its files.
     """
@@ -67,10 +67,10 @@ def enter(hosts: Iterable[str], folder: Path) -> None:
 
 
 def _unshare() -> None:
-    """Enters the namespaces. They know all users and groups if this process may become any of them, as root may.
+    """Enters new user, mount and network namespaces. Maps all user and group ids if permitted, as it is for root.
 
-    Root has no privileges over the files of a user whom its namespace does not know. Only a process outside can
-    name other users, so a child stays there to do it.
+    Root has no privileges over the files of a user who is not mapped. Only a process outside the namespace can map
+    other users, so a child stays outside to do it.
     """
     own = Path("/proc", Path("/proc/self").readlink())
     own_ids = {"uid_map": os.geteuid(), "gid_map": os.getegid()}
@@ -99,7 +99,7 @@ def _unshare() -> None:
 
 
 def call(function: str, *arguments: int | bytes | None) -> None:
-    """Calls the C library, since Python 3.11 has none of these functions. Raises OSError."""
+    """Calls a libc function such as `unshare` or `mount`, which Python 3.11 does not wrap. Raises OSError."""
     typed = [ctypes.c_ulong(one) if isinstance(one, int) else one for one in arguments]
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*typed) != 0:
         number = ctypes.get_errno()
@@ -117,7 +117,7 @@ def replace_file(file: Path, content: bytes, folder: Path) -> None:
 def _outside_sockets() -> Iterator[Path]:
     """Yields the Unix sockets that this user can reach. Through them, Docker or tmux could start a program outside.
 
-    The kernel lists those of this network. A container may also have some of its host, usually in /run.
+    The kernel lists only this network namespace's sockets. A container may also see its host's, usually in /run.
     """
     rows = [line.split(maxsplit=7) for line in _SOCKET_TABLE.read_bytes().splitlines()]
     listed = [os.fsdecode(row[7]) for row in rows if len(row) > 7 and row[7].startswith(b"/")]
@@ -128,7 +128,7 @@ def _outside_sockets() -> Iterator[Path]:
             if Path(name).is_socket():
                 yield Path(name).resolve()
         except OSError:
-            continue  # The command cannot get there either.
+            continue  # The command cannot access this path either.
 
 
 def _files_under(top: str) -> Iterator[str]:

@@ -1,6 +1,6 @@
-"""The relay process: forwards connections from another network namespace, and only to its own loopback ports.
+"""The relay process: forwards connections from another network namespace to loopback ports in its own namespace.
 
-It gets listening sockets over its standard input, and exits when that closes. Sockets keep their own network.
+It receives listening sockets over standard input, and exits when that closes. A passed socket stays in its namespace.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ _NOT_TRUSTED: Final = (
 
 
 class Way(NamedTuple):
-    """Where the connections of one listening socket go: to the first address that answers."""
+    """The forwarding rule of one listening socket. Connections go to the first of the `addresses` that accepts."""
 
     addresses: list[tuple[str, int]]
     has_tls: bool = False
     if_closed: str = ""
-    """The note for the user if no address answers."""
+    """The message to print if no address accepts the connection."""
 
 
 @functools.cache
@@ -73,7 +73,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def _serve(control: socket.socket, folder: str) -> None:
-    """Receives the listening sockets and their Ways from `control`, and relays until `control` closes."""
+    """Receives the listening sockets and their forwarding rules from `control`, and relays until `control` closes."""
     message, descriptors, _, _ = socket.recv_fds(control, _READ_BYTES, _MOST_SOCKETS)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     ways = [Way(*way) for way in json.loads(message or "[]")]
@@ -93,8 +93,8 @@ async def _serve(control: socket.socket, folder: str) -> None:
 
 
 if __name__ == "__main__":
-    logging.getLogger("asyncio").setLevel(logging.ERROR)  # It warns of a client that leaves right after its handshake.
+    logging.getLogger("asyncio").setLevel(logging.ERROR)  # Hide warnings of clients that close after a handshake.
     try:
         asyncio.run(_serve(socket.socket(fileno=sys.stdin.fileno()), sys.argv[1]))
     finally:
-        shutil.rmtree(sys.argv[1], ignore_errors=True)  # Its parent may have been killed. There may be two relays.
+        shutil.rmtree(sys.argv[1], ignore_errors=True)  # In case the parent was killed. Two relays may race.

@@ -58,7 +58,7 @@ def write_certificates(hosts: Iterable[str], folder: Path) -> None:
 
 
 def add_to_lists(command: Sequence[str], folder: Path) -> None:
-    """Adds the CA to the lists of the system and of certifi, as the command sees them. That needs no variable.
+    """Adds the CA to the CA bundles of the system and of certifi, for programs that ignore environment variables.
 
     Call it inside the namespaces. The real files stay as they are.
     """
@@ -66,12 +66,12 @@ def add_to_lists(command: Sequence[str], folder: Path) -> None:
     patterns = (*_SYSTEM_LISTS, *(f"{place}/{_LIST_OF_CERTIFI}" for place in {*_environments(command)}))
     found = (file for pattern in patterns for file in glob.iglob(pattern, include_hidden=True))  # noqa: PTH207
     for file in map(Path, {*map(os.path.realpath, found)}):
-        with contextlib.suppress(OSError):  # If the command needs this list, the relay says what to do.
+        with contextlib.suppress(OSError):  # If the command needs this bundle, the relay prints advice later.
             replace_file(file, file.read_bytes() + b"\n" + authority, folder)
 
 
 def _environments(command: Sequence[str]) -> Iterator[str]:
-    """Patterns for the folders of the Python environments that the command may use."""
+    """Yields glob patterns for the folders of the Python environments that the command may use."""
     programs = [shutil.which(word) for word in command]
     folders = [Path(path).parent for one in filter(None, programs) for path in (one, os.path.realpath(one))]
     for folder in (*folders, *map(Path, os.get_exec_path()), Path(sys.prefix, "bin")):
@@ -80,7 +80,7 @@ def _environments(command: Sequence[str]) -> Iterator[str]:
 
 
 def trusting(environment: Mapping[str, str], folder: Path) -> dict[str, str]:
-    """The environment with trust in the CA. It lacks proxies and feed addresses, which the command cannot reach."""
+    """Returns `environment` with variables that trust the CA, and without the unreachable proxy and feed URLs."""
 
     def joined(name: str, first: str, separator: str) -> str:
         return separator.join(filter(None, (first, environment.get(name))))

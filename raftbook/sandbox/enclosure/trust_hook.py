@@ -1,7 +1,7 @@
-"""Any Python under `raftbook sandbox run` imports a copy of this file as `sitecustomize`, so it must suit old ones.
+"""Makes certifi trust the sandbox's CA. Every Python under `raftbook sandbox run` imports this as `sitecustomize`.
 
-The package certifi ignores SSL_CERT_FILE, and ccxt, httpx and others ask it whom to trust. This hook covers an
-environment whose list of CAs was not found at the start.
+certifi ignores SSL_CERT_FILE, and ccxt, httpx and others get their CAs from it. This hook covers environments whose CA
+bundle was not found at the start. It must also run on old Python versions.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ def _trust_the_sandbox() -> None:
     with contextlib.suppress(ImportError):
         for name in ("certifi", "certifi.core"):
             vars(importlib.import_module(name))["where"] = lambda: folder + "/ca.pem"
-    # This file hides the environment's own sitecustomize, if there is one.
+    # This file shadows the environment's own sitecustomize, so import that one too.
     own, path = sys.modules.pop(__name__), sys.path[:]
     sys.path[:] = [entry for entry in path if entry != folder]
     try:

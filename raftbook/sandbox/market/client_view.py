@@ -1,4 +1,4 @@
-"""The traders' view of a market, built from what a client can read. Their money limits their orders. Pure."""
+"""The simulated traders' view of a market, built from client API reads. It sizes orders to fit their funds. Pure."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 _LEVELS: Final = 10
 _QUOTES_IN_MONEY: Final = 50
-"""The money that is free for a side, divided by this number, gives the size of a usual quote."""
+"""A typical quote uses one part in this many of the funds that are available for its side."""
 _MOST_GROWTH: Final = 1.5
 _USUAL_LOTS: Final = 100
-"""The size of a usual quote, in lots, in an instrument without assets."""
+"""The size of a typical quote, in lots, if the instrument has no assets and so needs no funds."""
 
 
 class Holdings(NamedTuple):
-    """What an account has `free` of each asset, and its `position`: in a contract, or else in the base asset."""
+    """An account's `free` amount of each asset, and its `position` in the contract or the base asset."""
 
     free: Mapping[str, str]
     position: str = "0"
@@ -49,10 +49,10 @@ def _units(text: str, decimals: int) -> int:
 
 
 class ClientView:
-    """A `View` built from a client's reads. `orders` are the maker's, and so is the first of the `holdings`.
+    """A market view (`View` in quoting.py) built from API reads. `orders` and the first `holdings` are the maker's.
 
-    `size` is the usual quantity of a quote. Without it, the size follows from the money, split among `markets`.
-    `first_size` is the usual quantity at the start. Pushes of the price are measured by it, so quotes stay near it.
+    `size` is the typical quote quantity. By default it is derived from the funds, split among `markets` instruments.
+    `first_size` is the typical quantity at the start. Price impact is measured against it, so quotes stay close to it.
     """
 
     levels = _LEVELS
@@ -71,7 +71,7 @@ class ClientView:
         self.instrument, self.log_index, self.maker = instrument, book["log_index"], next(iter(holdings))
         self.status = TradingStatus[book.get("status", "trading").upper()]
         self.short_of_money: dict[str, str] = {}
-        """The missing asset of each account that could not pay for an order."""
+        """Maps each account that could not pay for an order to the asset that it lacks."""
         self._levels = {Side.BUY: book["bids"], Side.SELL: book["asks"]}
         self._quotes = {
             side: [
@@ -125,7 +125,7 @@ class ClientView:
         return quantity
 
     def usual_quote(self, side: Side, price: int) -> int:
-        """The quantity of a usual quote of the maker."""
+        """Returns the quantity of the market maker's typical quote."""
         return allowed_quantity(int(self._usual_size(self.maker, side, price)), price, self.instrument)
 
     def _usual_size(self, account: str, side: Side, price: int) -> float:
@@ -153,7 +153,7 @@ class ClientView:
         return price * (MOST_FEE + fee) if side is Side.BUY else MOST_FEE
 
     def _rooms_of(self, account: str, holdings: Holdings) -> dict[Side, int]:
-        """What new orders of each side may cost. For contracts, see rule 50 of SEMANTICS.md."""
+        """Returns the funds available for new orders on each side. For contracts, see rule 50 of SEMANTICS.md."""
         instrument = self.instrument
         notional_decimals = instrument.price_decimals + instrument.quantity_decimals
         free = {side: holdings.free.get(self._asset(side), "0") for side in Side}

@@ -1,4 +1,4 @@
-"""The rules of symbols and the rate limits, from a saved answer of Binance's `exchangeInfo`."""
+"""Reads symbol rules and rate limits from a saved response of Binance's `exchangeInfo`."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ class _Limits(msgspec.Struct, rename="camel"):
 
 
 def read_exchange_info(path: Path, wanted: Collection[str]) -> tuple[Rules, tuple[Limit, ...]]:
-    """The rules of the `wanted` symbols, or else of all that are trading, and the rate limits. Raises ConfigError.
+    """Returns (rules, rate limits) for the `wanted` symbols, or by default for all that trade. Raises ConfigError.
 
-    A kind of limit that the file lacks has the usual numbers.
+    If the file lacks a kind of rate limit, Binance's usual value is used.
     """
     how = "save Binance's answer to /api/v3/exchangeInfo as it is"
     try:

@@ -24,14 +24,14 @@ _SUPPLY_DOLLARS: Final = 10**10
 """An asset's decimals are chosen so that this many dollars of it fit 64 bits."""
 _LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
 _NO_LIMIT: Final = Decimal(9_000_000_000)
-"""The upper limits of a symbol for recorded prices. Some clients cannot read larger numbers."""
+"""The value for "no upper limit" in a symbol made for recorded prices. Some clients cannot read larger numbers."""
 _MOST_DIGITS: Final = 5
-"""The `maxQty` of such a symbol is worth at least 10**5 of its quote asset.
+"""A symbol made for recorded prices gets a `maxQty` worth at least 10**5 of its quote asset.
 
 Binance's API refuses a `quantity` above about 92 billion even if `maxQty` is larger. /v1 has no such limit.
 """
 _USUAL_TICKS: Final = 10_000
-"""The first price, in ticks, of an asset that `_KNOWN` lacks."""
+"""The initial price, in ticks, of an asset that has no built-in dollar value."""
 
 _DOLLARS: Final[Values] = dict.fromkeys(("USD", "USDT", "USDC", "FDUSD", "TUSD", "BUSD", "DAI"), 1.0)
 CURRENCIES: Final[Values] = {**_DOLLARS, "EUR": 1.1, "GBP": 1.3, "BRL": 0.2, "TRY": 0.025, "JPY": 0.00625}
@@ -40,7 +40,7 @@ _KNOWN: Final[Values] = {**CURRENCIES, "BTC": 60_000.0, "ETH": 3_000.0, "BNB": 6
 
 
 class Markets(NamedTuple):
-    """A sandbox's initial assets, instruments and deposits. Instruments without assets get no traders."""
+    """A sandbox's initial assets, instruments and deposits. Only instruments with assets get simulated traders."""
 
     assets: tuple[AddAsset, ...]
     instruments: tuple[AddInstrument, ...]
@@ -48,8 +48,6 @@ class Markets(NamedTuple):
 
 
 class Pair(NamedTuple):
-    """A symbol's base asset, quote asset and tick size."""
-
     base: str
     quote: str
     tick: float
@@ -65,7 +63,7 @@ def pairs_of(instruments: Iterable[AddInstrument]) -> dict[str, Pair]:
 
 
 def like_binance(symbol: str, base: str, quote: str, tick: Decimal, lot: Decimal, **limits: object) -> AddInstrument:
-    """An instrument with Binance's fees and its prevention of self-trades. Raises InvalidCommandError."""
+    """Returns an instrument with Binance's fees and self-trade prevention. Raises InvalidCommandError."""
     tick, lot = tick.normalize(), lot.normalize()
     fields = {
         "symbol": symbol,
@@ -106,7 +104,7 @@ def instrument_of(rules: SymbolRules) -> AddInstrument:
         if limit and limit.scaleb(_decimals_of(step.normalize())) <= MAX_INTEGER:
             limits[name] = f"{((limit / step).to_integral_value(rounding) * step).normalize():f}"
     band = rules.filter("PERCENT_PRICE_BY_SIDE", "PERCENT_PRICE")
-    # A band is as wide above as below, so it gets the widest of Binance's sides. The door checks each side.
+    # Our price band is symmetric, so use Binance's widest side. The Binance API layer checks each side exactly.
     ups = (band.multiplier_up, band.bid_multiplier_up, band.ask_multiplier_up)
     downs = (band.multiplier_down, band.bid_multiplier_down, band.ask_multiplier_down)
     if widths := [abs(multiplier - 1) for multiplier in (*ups, *downs) if multiplier]:
@@ -116,7 +114,7 @@ def instrument_of(rules: SymbolRules) -> AddInstrument:
 
 
 class _Limits(NamedTuple):
-    """The numbers in which Binance's usual symbols differ."""
+    """The filter values that differ between Binance's symbols."""
 
     tick: Decimal
     lot: Decimal
@@ -128,7 +126,7 @@ class _Limits(NamedTuple):
 
 
 def _rules_of(symbol: str, base: str, quote: str, limits: _Limits) -> SymbolRules:
-    """The filters that Binance gives most symbols, in its order."""
+    """Returns a symbol's rules with the filters that most Binance symbols have, in Binance's order."""
     tick, lot, zero, up, down = limits.tick, limits.lot, Decimal(0), Decimal(5), Decimal("0.2")
     filters = (
         Filter("PRICE_FILTER", min_price=tick, max_price=limits.max_price, tick_size=tick),
@@ -182,7 +180,7 @@ def usual_instruments() -> list[AddInstrument]:
 
 
 def for_prices(symbol: str, base: str, quote: str, first_price: Decimal, decimals: int) -> SymbolRules:
-    """Returns the rules of a new symbol for recorded prices with `decimals`. A lot is worth at most a dollar."""
+    """Returns a new symbol's rules, fitted to recorded prices with `decimals`. A lot is worth at most a dollar."""
     tick = Decimal(10) ** max(min(-decimals, first_price.adjusted() - 3), first_price.adjusted() - 7)
     quote_value = _KNOWN.get(quote, 1.0)
     lot = Decimal(10) ** min(0, math.floor(-math.log10(float(first_price) * quote_value)))
@@ -207,7 +205,7 @@ def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[st
 
 
 def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> None:
-    """Changes the values so that these symbols have these prices.
+    """Changes the assets' dollar `values` so that these symbols have these prices.
 
     It adjusts the base asset, or the quote asset if the base is already fitted or is a dollar priced in a non-dollar.
     """
@@ -222,7 +220,7 @@ def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapp
 
 
 def assets_for(instruments: Sequence[AddInstrument], values: Values) -> tuple[AddAsset, ...]:
-    """Each asset gets eight decimals: more if a tick times a lot needs them, and fewer if it is very cheap."""
+    """Returns the assets. Each has 8 decimals: more if tick times lot needs them, fewer if it is very cheap."""
     decimals = {
         asset: max(0, min(PRECISION, math.floor(math.log10(MAX_INTEGER * value / _SUPPLY_DOLLARS))))
         for asset, value in values.items()

@@ -1,7 +1,7 @@
-"""The trades before the start, so that indicators have candles at once. Pure.
+"""Generates trades from before the sandbox's start, so that indicators have candles at once. Pure.
 
-The trades of the last day go through the engine, like all others. A new exchange has the log time 0, so its entries
-can have any time. Older trades are only added up to candles, which takes a fraction of the time.
+The last day's trades go through the engine. A new exchange starts at log time 0, so entries can be dated in the past.
+Older trades are only aggregated into candles, which is much faster.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _ENTRIES_BETWEEN_TRANSFERS: Final = 16
 
 
 def earliest(now: int) -> int:
-    """A time in ns before all trades of the past."""
+    """Returns a time in ns that precedes all generated past trades."""
     length_s, candles = _CANDLES[-1]
     return now - (candles + 2) * length_s * _NS
 
@@ -48,9 +48,9 @@ def past(
     now: int,
     keep_candles: Callable[[dict[str, list[Candle]]], None],
 ) -> Iterator[tuple[int, list[Command]]]:
-    """Yields timed log entries that end at `now` with `prices` and quotes. Execute each before you ask for the next.
+    """Yields (time, commands) for past trades, ending at `now` with `prices` and a quoted book. Execute each in turn.
 
-    Before the first entry, `keep_candles` gets the older candles of a minute, by symbol.
+    Before the first entry, `keep_candles` is called with the older one-minute candles, by symbol.
     """
     traders, draw = Traders(values, f"past {seed}"), Random(f"past {seed}")  # noqa: S311 (repeatable numbers are wanted)
     makers = {symbol: traders.orders(exchange, symbol) for symbol in pairs}
@@ -90,7 +90,7 @@ def _usual_move(length_s: int) -> float:
 
 
 def _backwards(prices: Prices, draw: Random, now: int) -> Iterator[tuple[int, int, dict[str, float]]]:
-    """The time, the length of its candle and the prices, newest first: close, the two extremes, and open."""
+    """Yields (time in ns, candle length in s, prices), newest first. Each candle gives close, two extremes, open."""
     now_s = now // _NS
     end_s = now_s // 60 * 60 + 60
     for place, (length_s, candles) in enumerate(_CANDLES):

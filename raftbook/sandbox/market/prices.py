@@ -16,20 +16,20 @@ from raftbook.sandbox.market.markets import CURRENCIES, Pair, Values, fit_values
 from raftbook.vocabulary.commands import AddInstrument
 
 _DAILY_MOVE: Final = 0.025
-"""The standard deviation of a usual day."""
+"""The standard deviation of an asset's daily return."""
 _SHARED: Final = 0.7
 """The correlation between the moves of different assets."""
 _PHASE_S: Final = 600.0
-"""About how long the market stays quiet or wild."""
+"""About how long a phase of low or high volatility lasts."""
 _WILDNESS: Final = 0.5
 _WIDEST_MOVE: Final = 1_000
 """A user can move a price up or down by at most this factor from the first price."""
 _MOST_POINTS: Final = 16
-"""If more recorded prices are due at once, only gaps, extremes and the last are traded."""
+"""If more recorded prices than this are due at once, only the gaps, the extremes and the last price are traded."""
 _TINY_GAP: Final = 0.001
-"""The relative size up to which `_thinned` may drop a gap. The quotes at an open reach further."""
+"""A price gap below this fraction may be skipped in fast playback. The quotes at a candle's open reach further."""
 _MOST_MOVES: Final = 32
-"""The most moves in one call of `advance`. The rest of the recording waits for the next call."""
+"""The most price moves that one `Playback.advance` returns. The rest of the recording waits for the next call."""
 
 
 class Prices:
@@ -82,7 +82,7 @@ class Prices:
 
 
 def checked_price(price: Decimal, instrument: AddInstrument, first_price: float) -> float:
-    """A price that a user asks for. Raises a 400 problem unless the traders can move the market there."""
+    """Validates a target price from the user, and returns it. Raises a 400 error if it is out of range or off tick."""
     tick = Decimal(instrument.tick_size.mantissa).scaleb(-instrument.tick_size.decimals)
     lowest, highest = max(float(tick), first_price / _WIDEST_MOVE), first_price * _WIDEST_MOVE
     if not (price.is_finite() and lowest <= float(price) <= highest):
@@ -101,7 +101,7 @@ class Move(NamedTuple):
 
 
 class Playback:
-    """Plays a recording's `path`."""
+    """Plays back recorded prices. `path` yields (seconds since the start, price, whether the price gaps)."""
 
     def __init__(self, path: Iterator[tuple[float, float, bool]]) -> None:
         self._path = path
@@ -109,7 +109,7 @@ class Playback:
         self._played_s = 0.0
 
     def advance(self, duration_s: float) -> list[Move]:
-        """The prices to trade now, in their order. They include the lowest, the highest and the last of this time."""
+        """Advances the playback, and returns the prices now due, in order. The low, high and last are always kept."""
         self._played_s += duration_s
         due: list[Move] = []
         while self._next is not None and self._next[0] <= self._played_s and len(due) < _MOST_MOVES:
@@ -122,7 +122,7 @@ class Playback:
 
 
 def _thinned(moves: list[Move]) -> Iterator[Move]:
-    """Keeps the gaps, and the extremes between them. It drops a tiny gap among prices that have just traded."""
+    """Thins price moves to the gaps, and the low, high and last between gaps. Drops tiny gaps within that range."""
     stretches: list[list[Move]] = []
     for move in moves:
         prices = [one.price for one in stretches[-1]] if stretches else []

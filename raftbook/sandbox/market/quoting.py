@@ -1,6 +1,6 @@
-"""How a maker quotes and a taker trades in one instrument. Pure: it reads a view, and returns ordinary commands.
+"""The strategy of the simulated market maker and taker in one instrument. Pure: it reads a view and returns commands.
 
-Prices are in the instrument's units. Those of a contract count from its floor.
+Prices are integers in the instrument's units. A contract's prices are relative to its floor price.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Number, OrderType, Side, TimeInForce, TradingStatus
 
 LEVEL_DOLLARS: Final = 9_000
-"""The usual size of a quote in a sandbox. A view turns such sizes into quantities."""
+"""The typical size of a quote, in dollars. `View.quantity` converts it to a quantity."""
 TRADE_DOLLARS: Final = 1_500
 SIGN: Final = {Side.BUY: 1, Side.SELL: -1}
 _SPARE_LEVELS: Final = 8
-"""A quote is canceled when it is more than this many levels beyond the maker's usual depth."""
+"""A quote is canceled when it is more than this many price levels beyond the maker's usual depth."""
 _TAKEN_LEVELS: Final = 3
-"""How many levels from the fair price the taker's limit is."""
+"""The taker's limit price is this many price levels away from the fair price."""
 _LONGEST_STEP: Final = 0.1
-"""The largest step between two trades of a move, as a fraction of the price."""
+"""When the traders move the price, consecutive trades differ by at most this fraction of it."""
 
 
 class View(Protocol):
-    """What the traders know about an instrument and their own orders. The maker quotes `levels` prices per side."""
+    """The simulated traders' view of an instrument and their own orders. The maker quotes `levels` prices a side."""
 
     instrument: Instrument
     status: TradingStatus
@@ -37,17 +37,17 @@ class View(Protocol):
     levels: int
 
     def quotes(self, side: Side) -> Iterable[tuple[int, int]]:
-        """The ids and prices of the maker's orders."""
+        """Returns (order id, price) for each of the market maker's orders on this side."""
 
     def best_of_users(self, side: Side) -> int | None:
-        """The best price of all other orders."""
+        """Returns the best price on this side among orders that are not the market maker's, or None."""
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
         """Returns the quantity for a new order, or 0 if the account cannot pay for one."""
 
 
 def units_of(price: float, instrument: Instrument) -> int:
-    """The nearest price that an order can have."""
+    """Converts a price to the instrument's integer units, rounded to the nearest valid price."""
     ticks: int = round((price * 10**instrument.price_decimals - instrument.floor) / instrument.tick_size)
     return _in_range(ticks * instrument.tick_size, instrument)
 
@@ -68,9 +68,9 @@ def step_towards(last: int, target: int, instrument: Instrument) -> int:
 
 
 def pushed(price: float, quotes_bought: float, tick: int) -> float:
-    """The fair price after users have bought so many usual quotes from the maker. Sales count as negative.
+    """Returns the fair price after users have bought `quotes_bought` typical quotes. Sales count as negative.
 
-    Each quote that they take moves the best price by a level. Half of that push stays.
+    Each quote that users take moves the best price by one price level. Half of that impact is permanent.
     """
     return max(tick, price + quotes_bought * spacing_at(int(price), tick) / 2)
 
@@ -91,7 +91,7 @@ def spacing_at(price: int, tick: int) -> int:
 
 
 class Quoting:
-    """Makes the commands of the traders for the market that the view shows."""
+    """Builds the simulated maker's and taker's commands for the market in `view`."""
 
     def __init__(self, view: View, random_source: Random) -> None:
         self._view = view
@@ -101,7 +101,7 @@ class Quoting:
         self._names = (f"{prefix}{number}" for number in count(1))
 
     def step(self, price: int, taker: str | None) -> list[Command]:
-        """The maker quotes around the price, and the taker trades once. In an auction, the taker waits.
+        """Returns one step's commands: the maker quotes around `price`, and the taker trades once (not in an auction).
 
         A user's order that is better than the price stays first in the book, and the taker fills it bit by bit.
         """
@@ -118,7 +118,7 @@ class Quoting:
         return [*commands, *self._sized(taker, side, _in_range(limit, self._instrument), dollars)]
 
     def cancels(self, side: Side, price: int, *, is_taken: bool = False) -> list[Command]:
-        """Returns cancels for quotes too far from `price`, and unless `is_taken`, for those at or through it."""
+        """Returns cancels for quotes far from `price`, and for those that cross it unless the taker will take them."""
         farthest = self._reach(price, self._view.levels + _SPARE_LEVELS)
         return [
             CancelOrder(self._view.maker, order_id, None)
@@ -139,7 +139,7 @@ class Quoting:
         return commands
 
     def _reach(self, price: int, levels: int) -> int:
-        """Returns the price distance of `levels` quotes, capped by the open-order limit, with room for old quotes."""
+        """Returns the price range that `levels` quotes span. Uses fewer if `max_open_orders` would be exceeded."""
         most = max(1, (self._instrument.max_open_orders or MAX_INTEGER) // 3 - 1)
         return min(levels, most) * spacing_at(price, self._instrument.tick_size)
 

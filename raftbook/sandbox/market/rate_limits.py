@@ -10,9 +10,9 @@ _SECONDS: Final = {"SECOND": 1, "MINUTE": 60, "HOUR": 3_600, "DAY": 86_400}
 
 
 class Limit(Struct, frozen=True):
-    """An entry of `rateLimits`: at most `most` in `number` units of time.
+    """An entry of `rateLimits`: at most `most` per `number` `unit`s, such as 100 per 10 SECOND.
 
-    Intervals begin at the full ten seconds, minute or day.
+    Intervals are aligned to the clock: they begin at the full ten seconds, minute or day.
     """
 
     kind: str = field(name="rateLimitType")

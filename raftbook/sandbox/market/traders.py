@@ -1,6 +1,6 @@
-"""The maker and the taker of a sandbox. Pure: they read the exchange, and return ordinary commands.
+"""The simulated market maker and taker of a sandbox. Pure: they read the exchange, and return ordinary commands.
 
-They keep nothing but what the exchange has, so any node can act for them. Prices are in the instrument's units.
+All their state is in the exchange, so any node can act for them. Prices are integers in the instrument's units.
 """
 
 from __future__ import annotations
@@ -37,13 +37,13 @@ TRADERS: Final = (MAKER, TAKER)
 _RESERVE: Final = "sandbox-reserve"
 _FUNDS_DOLLARS: Final = 10**9
 _LEVELS: Final = 28
-"""How many levels the maker quotes on each side. A taker may take a few before the maker quotes again."""
+"""How many price levels the maker quotes on each side. A taker may take a few before the maker quotes again."""
 _FEWEST_LEVELS: Final = 20
-"""If users leave fewer on a side, the maker adds quotes at once."""
+"""If users' trades leave fewer quotes than this on a side, the maker adds quotes at once."""
 _EXACT_ROUNDS: Final = 100
-"""A move stops at the prices of all users' orders for this many rounds. Then it stops only for stops and lists."""
+"""For this many rounds, a price move pauses at every user order's price. Later, only at stops and list orders."""
 _STOP_ROUNDS: Final = 800
-"""After this many rounds, a move stops for no order."""
+"""After this many rounds, a price move no longer pauses at the price of any user order."""
 _MOST_ROUNDS: Final = 1_000
 
 
@@ -65,9 +65,9 @@ class Traders:
         return commands
 
     def fair_price(self, exchange: Exchange, symbol: str, price: float) -> float:
-        """`price`, pushed by what users have bought from the traders, from the taker's last order on.
+        """Returns `price` plus the impact of what users have bought from the traders since the taker's last order.
 
-        Both prices are plain numbers, not units, so a push of less than a tick counts too.
+        Both prices are floats, not integer units, so an impact of less than a tick counts too.
         """
         book = exchange.books[symbol]
         bought = sum(
@@ -82,9 +82,9 @@ class Traders:
         return pushed(price * scale, bought / usual, book.instrument.tick_size) / scale
 
     def refill(self, exchange: Exchange, symbol: str) -> list[Command]:
-        """The quotes that the maker adds at once if a user has made the last trade. Nobody trades.
+        """Returns the commands that replenish the maker's quotes if a user made the last trade. They cause no trade.
 
-        Their sizes depend only on the seed and the price, so they change nothing in later steps and moves.
+        Quote sizes depend only on the seed and the price, so a refill does not disturb the traders' random sequence.
         """
         book = exchange.books[symbol]
         if book.status is not TradingStatus.TRADING or not book.trades:
@@ -98,7 +98,7 @@ class Traders:
         return [*orders.transfers(), *quotes] if quotes else []
 
     def live(self, exchange: Exchange, symbol: str, price: int) -> list[Command]:
-        """The maker quotes around the price, and the taker trades once. Nothing unless the instrument is trading."""
+        """Returns one step's commands: the maker requotes, and the taker trades once. Empty unless the book trades."""
         book = exchange.books[symbol]
         if book.status is not TradingStatus.TRADING:
             return []
@@ -111,8 +111,8 @@ class Traders:
     ) -> Iterator[list[Command]]:
         """Yields command lists that move the last trade price to `target`. Execute each before you ask for the next.
 
-        It stops at the prices of users' orders, so a stop that is triggered finds quotes near its price.
-        In a gap, the traders quote only around the target.
+        The move pauses at the prices of users' orders, so a triggered stop order finds quotes near its price.
+        With `is_gap`, the price jumps: the traders quote only around the target.
         Raises a 409 problem if the price cannot get there.
         """
         for number in range(_MOST_ROUNDS):
@@ -145,7 +145,7 @@ class Traders:
 
 
 def _since_last_step(newest_first: Iterator[Trade]) -> Iterator[Trade]:
-    """The trades of the taker's last order, and all later ones. Those of a move do not count: it has set the price."""
+    """Yields the trades back to and including the taker's last order. Skips that order's fills if it set the price."""
     for trade in newest_first:
         yield trade
         if trade.taker_account == TAKER:
@@ -158,7 +158,7 @@ def _since_last_step(newest_first: Iterator[Trade]) -> Iterator[Trade]:
 
 
 class _ExchangeView:
-    """One instrument of the exchange, as it is now."""
+    """A market view (`View` in quoting.py) of one instrument, read directly from the engine."""
 
     maker = MAKER
     levels = _LEVELS
@@ -175,7 +175,7 @@ class _ExchangeView:
         self._notional_of_dollar = 10**notional_decimals / values[instrument.quote_asset]
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
-        """Returns a quantity worth at most `dollars` of either asset at the start, so the money lasts at any price."""
+        """Returns a quantity worth at most `dollars` of either asset at initial values, so funds last at any price."""
         del account, side
         wanted = int(dollars * min(self._quantity_of_dollar, self._notional_of_dollar / price))
         if limit := self.instrument.max_position:
@@ -190,7 +190,7 @@ class _ExchangeView:
 
 
 class Orders(Quoting):
-    """Adds what only the traders of a sandbox do: they move the price, and share their money."""
+    """Extends `Quoting` with commands that need the engine's state: moving the price, and sharing funds."""
 
     def __init__(self, exchange: Exchange, symbol: str, values: Values, random_source: Random) -> None:
         super().__init__(_ExchangeView(exchange, symbol, values), random_source)
@@ -198,18 +198,17 @@ class Orders(Quoting):
         self._book = exchange.books[symbol]
 
     def quantity(self, side: Side, price: int, dollars: float) -> int:
-        """The quantity of a `trade`."""
         return self._view.quantity(MAKER, side, price, dollars)
 
     def trade(self, side: Side, price: int, dollars: float) -> list[Command]:
-        """One trade in an empty book. `side` is that of the maker."""
+        """Returns a maker order on `side` and a taker order that trade with each other in an empty book."""
         quantity, other = self.quantity(side, price, dollars), Side.SELL if side is Side.BUY else Side.BUY
         return [self.order(MAKER, side, price, quantity), self.order(TAKER, other, price, quantity)]
 
     def trade_at(self, price: int, last: int) -> list[Command]:
         """Returns commands that trade all orders up to `price`, end with a trade there, and move the quotes along.
 
-        If stops wait, both sides are quoted before the trade at the price, because a stop may need either side.
+        If there are stop orders, both sides are quoted before that last trade, because a stop may hit either side.
         """
         if self.within(Side.BUY, price) or self.within(Side.SELL, price):
             side = Side.BUY if self.within(Side.BUY, price) else Side.SELL
@@ -230,7 +229,7 @@ class Orders(Quoting):
         return [*commands, *self._takes(other, price, self.within(side, price) + quantity), *self.quotes(other, price)]
 
     def requote(self, price: int) -> list[Command]:
-        """The maker moves all quotes to the price at once, and fills the users' orders on the way."""
+        """Returns commands that move all quotes to `price` at once, and fill the users' orders in between."""
         commands = [*self.cancels(Side.BUY, price), *self.cancels(Side.SELL, price)]
         last: list[Command] = []
         for side, other in ((Side.BUY, Side.SELL), (Side.SELL, Side.BUY)):
@@ -238,7 +237,7 @@ class Orders(Quoting):
             if of_users is None or SIGN[side] * (of_users - best) > 0:
                 commands += self.quotes(side, price)
                 continue
-            # These fills trigger stops before this side can have its quotes. The order's remainder stands in for them.
+            # These fills can trigger stops before this side is quoted. So oversize the order, to give them liquidity.
             quantity = self.within(other, best) + self.quantity(side, best, _LEVELS * LEVEL_DOLLARS)
             order = self.order(MAKER, side, best, allowed_quantity(quantity, best, self._instrument))
             cancel = CancelOrder(MAKER, None, order.client_order_id)
@@ -246,7 +245,7 @@ class Orders(Quoting):
         return commands + last
 
     def beyond_band(self, commands: list[Command], price: int, last: int) -> list[Command]:
-        """Lifts the price band during the commands, if it may refuse quotes at this price."""
+        """Wraps `commands` in commands that lift and restore the price band, if it could reject quotes at `price`."""
         symbol, band = self._instrument.symbol, self._instrument.price_band
         if band is None or 2 * abs(price - last) * HUNDRED_PERCENT <= band * min(price, last):
             return commands
@@ -254,7 +253,7 @@ class Orders(Quoting):
         return [lift, *commands, restore]
 
     def _takes(self, side: Side, price: int, quantity: int) -> list[Command]:
-        """The taker's orders for this quantity. There are several if the instrument limits their size."""
+        """Returns taker orders for `quantity`, split into several if the instrument limits the order size."""
         commands: list[Command] = []
         if limit := self._instrument.max_position:
             quantity = min(quantity, max(1, limit // 2))  # The next round takes more.
@@ -267,12 +266,12 @@ class Orders(Quoting):
     def refill(self, last: int) -> list[Command]:
         """Returns quotes that deepen a thin side. They go behind the remaining ones, so the next fills do not change.
 
-        If users have opened a gap that is wider than a whole side, the maker quotes anew around its middle.
+        If users' trades have widened the spread beyond the maker's full depth, the maker requotes around the mid.
         """
         tick = self._instrument.tick_size
         bids, asks = ([price for _, price in self._view.quotes(side)] for side in (Side.BUY, Side.SELL))
         user_bid, user_ask = (self._view.best_of_users(side) for side in (Side.BUY, Side.SELL))
-        # A side that has no quotes left begins behind the last trade, and behind all orders of the other side.
+        # If a side has no quotes left, start it one tick beyond the last trade and all orders of the other side.
         bid = max(bids, default=min(last, user_ask or last, *asks) - tick)
         ask = min(asks, default=max(last, user_bid or last, *bids) + tick)
         low, high = max(bid, user_bid or bid), min(ask, user_ask or ask)
@@ -286,14 +285,14 @@ class Orders(Quoting):
         return any(SIGN[side] * (quoted - price) > 0 for side in Side for _, quoted in self._view.quotes(side))
 
     def within(self, side: Side, price: int) -> int:
-        """The quantity of this side that would trade at the price."""
+        """Returns the total resting quantity on this side at `price` or better."""
         orders = takewhile(lambda order: SIGN[side] * (order.price - price) >= 0, self._book.side_of(side).orders())
         return sum(order.leaves_quantity for order in orders)
 
     def first_of_users(self, last: int, price: int, *, skips_plain_orders: bool = False) -> int:
-        """The first price on the way from `last` at which an order of a user trades or is triggered; else `price`.
+        """Returns the first price between `last` and `price` at which a user's order trades or triggers, else `price`.
 
-        A plain order is neither a stop nor part of a list.
+        `skips_plain_orders` ignores orders that are neither stops nor part of an order list.
         """
         stops = self._book.stops()
         found: list[int] = [self._exchange.trigger_price(stop.order_id) or stop.stop_price for stop in stops]
@@ -320,7 +319,7 @@ class Orders(Quoting):
         return commands
 
     def _within_position_limit(self) -> Iterator[Command]:
-        """Moves large balances to a reserve account, since `max_position` would block buys. They sell on credit."""
+        """Moves large balances to a reserve account, as `max_position` would block buys. The traders sell on credit."""
         asset, limit = self._instrument.base_asset, self._instrument.max_position
         if asset is None or limit is None:
             return
@@ -336,7 +335,7 @@ class Orders(Quoting):
 
 
 class Refills:
-    """Asks for a refill once for each last trade. So quotes that the exchange refuses are not sent again and again."""
+    """Replenishes the maker's quotes at most once per new trade, so that rejected quotes are not resent endlessly."""
 
     def __init__(self, traders: Traders, symbols: Iterable[str]) -> None:
         self._traders = traders

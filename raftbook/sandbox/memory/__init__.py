@@ -1,14 +1,14 @@
 """An exchange inside the caller's thread, with a clock of its own: `raftbook.in_memory`.
 
-    blocking client ──▶ link ──▶ the door /v1 ──▶ desk ──▶ service ──▶ engine, feed, history
+    blocking client ──▶ link ──▶ /v1 API ──▶ `NodeDesk` ──▶ service ──▶ engine, feed, history database
 
-Client, door and desk are those of a cluster. Only HTTP, retries and the replicated log are left out.
+The client, the API and `NodeDesk` (the request checks) are a real cluster's. HTTP, retries and Raft are left out.
 
     exchange.py     `in_memory`, and the methods that it has besides those of the blocking client
-    link.py         passes the client's requests and streams to the door, without sockets
-    calls.py        calls the door's handlers without HTTP
+    link.py         passes the client's requests and streams to the API, without sockets
+    calls.py        calls the API's handlers without HTTP
     market.py       lets the traders of the sandbox act
-    service.py      executes each command at once, in place of a node; its log makes copies
-    history.py      the history without its process and its file
+    service.py      executes each command at once, in place of a node; copies are made by replaying its log
+    history.py      the history database, without a separate process or a file
     loop.py         an event loop that runs only during a call, and never waits
 """

@@ -1,4 +1,4 @@
-"""Calls the handlers of the door /v1 without HTTP. Their answers are written as JSON, as a node writes them."""
+"""Calls the handlers of the /v1 API directly, without HTTP. Responses are encoded as JSON, just as on a node."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from raftbook.vocabulary.stamps import Stamp
 
 Parameters = tuple[tuple[str, str], ...]
 Reply = tuple[int, int | None, Mapping[str, str], bytes]
-"""The status, the log index, other headers and the body."""
+"""A response: (HTTP status, log index, other headers, body)."""
 
 _TARGETS_KEPT: Final = 1_024
 """The size of the cache of parsed paths and parameters. A simulation repeats the same few requests."""
@@ -51,15 +51,15 @@ class _Desk(NodeDesk):
         if len(commands) > 1 or not wait_s or stamp is not None:
             return super().submit(caller, commands, wait_s, when_joined, stamp)
         when_joined()
-        return self._service.submissions.submit(commands, wait_s=wait_s)  # The caller has no key to check.
+        return self._service.submissions.submit(commands, wait_s=wait_s)  # There is no API key to check.
 
 
 class Calls:
     def __init__(self, service: MemoryService) -> None:
         self._service = service
         self._desk = _Desk(service)
-        self._desk.slices.may_fork = False  # The process is the caller's, and nobody else waits for the loop.
-        self._desk.stale_notices.may_go_stale = False  # Its timer would tick all through the wait at an empty feed.
+        self._desk.slices.may_fork = False  # Never fork the user's process. Blocking the loop is harmless here.
+        self._desk.stale_notices.may_go_stale = False  # Its timer would keep firing during a wait on an idle feed.
         router = door_of_node(self._desk, service).app
         assert isinstance(router, Router)
         self._router = router
@@ -91,7 +91,7 @@ class Calls:
         return _reply_of(await _messages_of(result, self._scope(method, path)))
 
     async def open_stream(self) -> Begin | Reply:
-        """Returns what begins the conversation, or the refusal."""
+        """Opens the WebSocket stream. Returns the function that starts its handler, or the error response."""
         self._service.check_whole()
         messages = await _messages_of(self._router, {**self._scope("GET", STREAM_TARGET), IS_HANDSHAKE: True})
         begin: Begin | None = messages[0].get("begin")

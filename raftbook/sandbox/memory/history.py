@@ -1,4 +1,4 @@
-"""The history without its process: a store in the caller's thread, which answers at once."""
+"""The history database of an in-memory exchange. It runs in the caller's thread, and answers at once."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _MOST_WAITING_BYTES: Final = 1 << 20
 
 
 def answer_of(reader: Reader, question: Query) -> object:
-    """Runs the whole search."""
+    """Runs a history query to completion, and returns its result."""
     return result_of(answer(reader, question))
 
 
@@ -32,7 +32,7 @@ def _terms_in(state: Callable[[], StateMachine], symbols: list[str]) -> TermGrou
 
 
 class MemoryHistory:
-    """Replaces a node's HistoryKeeper. It opens its store on first use."""
+    """Replaces `HistoryKeeper`, which runs a node's history database in another process. Opens it on first use."""
 
     fault: str | None = None
     used_ratio = 0.0

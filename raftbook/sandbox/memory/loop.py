@@ -1,7 +1,7 @@
 """An event loop that runs in the caller's thread, only during a call, and never waits.
 
-Nothing outside it can bring an answer. So when a call waits, the loop's clock jumps to the next timer. That clock is
-only for timeouts and pauses: the exchange has its own. The usual loop of asyncio would open sockets.
+No outside event can wake it, so when a call waits, the loop's clock jumps to the next timer. That clock serves only
+timeouts and sleeps: the exchange has its own. asyncio's standard loop is not used because it opens sockets.
 """
 # ruff: noqa: SLF001 (an event loop needs these parts of asyncio)
 
@@ -19,7 +19,7 @@ from raftbook.client.blocking import Runner
 _T = TypeVar("_T")
 
 LONGEST_WAIT_S: Final = 120.0
-"""No request takes this long. A call that does is waiting for an event that only the caller can cause."""
+"""The loop time after which a call times out. Such a call waits for an event that only the caller could cause."""
 
 
 class _Loop(asyncio.BaseEventLoop):
@@ -28,7 +28,7 @@ class _Loop(asyncio.BaseEventLoop):
     def __init__(self) -> None:
         super().__init__()
         self._selector = self
-        self._clock_resolution = 1e-4  # After years, a float no longer has nanoseconds.
+        self._clock_resolution = 1e-4  # After simulated years, a float cannot resolve nanoseconds.
         self.now = self._gives_up_at = 0.0
         self._awaited: asyncio.Task[Any] | None = None
 
@@ -38,7 +38,7 @@ class _Loop(asyncio.BaseEventLoop):
     def settle(self, awaited: asyncio.Task[Any] | None) -> None:
         """Runs until nothing is ready or due, and `awaited` is done or would wait for ever."""
         self._awaited, self._gives_up_at = awaited, self.now + LONGEST_WAIT_S
-        # In a notebook, another loop runs in this thread. It stands still during the call, as during any other one.
+        # In a notebook, another loop is running in this thread. Suspend it for the duration of the call.
         outer = asyncio._get_running_loop()
         caller = None if outer is None else asyncio.current_task(outer)
         if outer is not None and caller is not None:  # From Python 3.14 on, a thread has only one current task.
@@ -102,7 +102,7 @@ class InlineLoop(Runner):
     def __init__(self) -> None:
         self._loop = _Loop()
         self.lock = threading.RLock()
-        """Hold it to keep other threads out between two calls."""
+        """Hold this lock to keep other threads out across several calls."""
 
     @property
     def is_running(self) -> bool:

@@ -18,12 +18,12 @@ from raftbook.sandbox.memory.service import MemoryService
 
 _ORIGIN: Final = "traders"
 _STEP_NS: Final = 10**9
-"""The shortest step by default, which is that of the sandbox."""
+"""The default minimum interval between the traders' steps, as in the sandbox."""
 _MOST_STEPS: Final = 150
 
 
 class Market:
-    """The traders of an exchange in memory. They quote at once. Raises ConfigError if they cannot be funded.
+    """The simulated traders of an in-memory exchange. They quote on creation. Raises ConfigError if funding fails.
 
     It holds only plain values and not the service, so it can be copied.
     """
@@ -52,7 +52,7 @@ class Market:
             service.execute(commands, _ORIGIN)
 
     def steps_between(self, began_at: int, until_ns: int) -> Iterator[int]:
-        """The times of the next steps. Without a fixed step, a minute has 4 of them, and an hour has 30."""
+        """Yields the times at which the traders act. Without a fixed step, that is 4 in a minute, or 30 in an hour."""
         if self._step_ns is not None:
             yield from range(self._stepped_at + self._step_ns, until_ns + 1, self._step_ns)
         elif until_ns - self._stepped_at >= _STEP_NS and until_ns > began_at:
@@ -60,7 +60,7 @@ class Market:
             yield from (began_at + (until_ns - began_at) * number // count for number in range(1, count + 1))
 
     def step(self, service: MemoryService) -> None:
-        """The prices wander for the time since the last step, the quotes follow, and the taker trades."""
+        """Runs one step: advances the random walk by the elapsed time, moves the quotes, and lets the taker trade."""
         exchange, traders = service.state.exchange, self._traders
         duration_ns, self._stepped_at = service.log_time_now - self._stepped_at, service.log_time_now
         for symbol in self._first_prices:
@@ -71,7 +71,7 @@ class Market:
         for symbol, price in self._prices.all().items():
             wanted = units_of(price, exchange.instruments[symbol])
             last = exchange.books[symbol].last_price or wanted
-            # A long step stands for many trades. They would have filled the orders on the way, and triggered the stops.
+            # A long step stands for many trades, so fill the users' orders and trigger their stops along the way.
             if duration_ns > _STEP_NS and traders.orders(exchange, symbol).first_of_users(last, wanted) != wanted:
                 self._follow(service, symbol, price)
             if commands := traders.live(exchange, symbol, wanted):
@@ -90,7 +90,7 @@ class Market:
             self._follow(service, other, wanted)
 
     def _follow(self, service: MemoryService, symbol: str, price: float) -> None:
-        with contextlib.suppress(ProblemError):  # It is halted, for example.
+        with contextlib.suppress(ProblemError):  # The instrument may be halted, for example.
             self._move(service, symbol, price)
 
     def _move(self, service: MemoryService, symbol: str, price: float) -> None:

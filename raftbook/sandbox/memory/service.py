@@ -1,4 +1,4 @@
-"""The service that replaces a node behind the desk. Each submission is one log entry, and is executed at once."""
+"""Stands in for a node in an in-memory exchange. Each submission is one log entry, and is executed at once."""
 
 from __future__ import annotations
 
@@ -47,11 +47,10 @@ _OF_THE_CLUSTER: Final = (AddNode, PromoteNode, RemoveNode, RaiseLevel)
 
 
 class MemoryService:
-    """A `Node` of desk/service.py, and its own `Submissions` and `Cluster`.
+    """Implements the `Node`, `Submissions` and `Cluster` interfaces of desk/service.py, without Raft.
 
-    Its time is `log_time_now`, and only `pass_time` moves it.
-
-    Of `config`, it leaves out the nodes, the keys and the rate limits: it has one caller, who may do everything.
+    Its time is `log_time_now`, and only `pass_time` moves it. It ignores the nodes, keys and rate limits in `config`:
+    there is only one caller, who may do everything.
     """
 
     node_id = NODE.id
@@ -59,7 +58,7 @@ class MemoryService:
     voters = (NODE.id,)
     cluster_id = "0" * 32
     signer = Signer(NODE.id, bytes(KEY_BYTES))
-    """Its key is no secret, so that runs are repeatable."""
+    """Signs with a fixed, public key, so that runs are repeatable."""
     earlier_cluster_ids = handovers = ()
     kept_out: Mapping[str, str] = MappingProxyType({})
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
@@ -84,7 +83,7 @@ class MemoryService:
         self.peer_signatures = PeerSignatures(lambda _peer, _message: False)
         self._is_applying = False
         self.after_commands: Callable[[], None] = lambda: None
-        """Called when commands of the user have been executed. The maker refills the book then."""
+        """Called after the user's commands are executed, so that the simulated market maker can refill the book."""
         for entry in log:
             self._append(entry)
         if not log:
@@ -98,7 +97,7 @@ class MemoryService:
         self.execute([RaiseLevel(NEWEST_LEVEL), NODE.to_command(), key, *founding], CONFIGURATION_ORIGIN)
 
     def close(self) -> None:
-        """Frees the history and the log now. The service is in reference cycles, which are collected much later."""
+        """Frees the history database and the log now. Reference cycles would keep them alive much longer."""
         self.history.close()
         self.log.clear()
         self._publisher = Publisher(0)
@@ -107,7 +106,7 @@ class MemoryService:
     # The log.
 
     def execute(self, commands: Iterable[Command], origin: str) -> EntryResult:
-        """Executes commands without the desk's checks. On return, all holders of a settled contract are paid."""
+        """Executes commands without the API's checks. On return, all holders of a settled contract are paid."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
         encoded = tuple([encode_command(command, not_after) for command in commands])
         result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
@@ -148,7 +147,7 @@ class MemoryService:
     def _last_sequence(self, origin: str) -> int:
         return self.state.watermarks.get(origin, 0)
 
-    # What the desk asks for.
+    # The methods that the API layer calls.
 
     @property
     def feed(self) -> Feed:
@@ -224,14 +223,14 @@ class MemoryService:
         await self._publisher.wait_for_index(index, applied_index=self.state.index, timeout_s=timeout_s)
 
     async def wait_joined(self, *, timeout_s: float) -> None:
-        """There is no cluster to join."""
+        """Does nothing: there is no cluster to join."""
 
     async def barrier(self, *, timeout_s: float) -> None:  # noqa: ARG002
-        """Every read is linearizable. But as in a cluster, log time catches up with the clock."""
+        """Only advances log time to the clock, as a cluster's read barrier does. Reads are always linearizable here."""
         if self.state.exchange.time < self.log_time_now:
             self._apply([])
 
-    # What it tells about itself.
+    # Status and administration.
 
     async def transfer_leader(self, _successor: str | None) -> str:
         raise TransferRefusedError(ONLY_VOTER)

@@ -1,1 +1,1 @@
-"""A node of a sandbox: a real one, with a thin layer before its doors."""
+"""A sandbox's node: a real node with middleware for faults and play money in front of its APIs."""

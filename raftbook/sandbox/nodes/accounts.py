@@ -21,7 +21,7 @@ _ACCOUNTS_PATH: Final = "/v1/accounts/"
 
 
 def account_of_key(key: bytes) -> str:
-    """Returns the key's account: the key itself if it is a valid name, else its beginning plus a digest."""
+    """Returns the API key's account: the key itself if it is a valid name, else a prefix of it plus a hash."""
     text = key.decode("latin-1")
     if IDENTIFIER_PATTERN.fullmatch(text):
         return text
@@ -29,7 +29,7 @@ def account_of_key(key: bytes) -> str:
 
 
 def accounts_of_request(scope: Scope) -> list[str]:
-    """Returns the accounts that a request's key, query and path name. Replaces the key header with its account."""
+    """Returns the accounts named by a request's API key, query and path. Rewrites the key header to the account."""
     accounts = parse_qs(scope["query_string"].decode("latin-1")).get("account", [])[:1]
     if scope["path"].startswith(_ACCOUNTS_PATH):
         accounts.append(scope["path"].removeprefix(_ACCOUNTS_PATH))
@@ -47,7 +47,7 @@ async def open_accounts(service: SandboxService, accounts: Iterable[str]) -> Non
 
 
 def with_account_names(message: bytes) -> bytes:
-    """The message of a WebSocket, with the name of its account in place of a key."""
+    """Returns the WebSocket message with each `apiKey` value replaced by its account name."""
     return _KEY.sub(lambda key: key[1] + account_of_key(key[2]).encode(), message)
 
 

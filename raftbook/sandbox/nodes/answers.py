@@ -1,4 +1,4 @@
-"""The answers that faults produce, over HTTP and on Binance's WebSocket API alike. Pure."""
+"""Builds the error responses of injected faults, for HTTP and for Binance's WebSocket API. Pure."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _PROBLEMS: Final = {
     "rate_limit": (429, "rate_limited", "the sandbox has a rate limit on request; nothing was taken"),
     "ban": (418, "rate_limited", "the sandbox bans this address on request; nothing was taken"),
 }
-"""The status, code and detail that a program gets from /v1."""
+"""Maps a fault kind to the (status, code, detail) of its error on the /v1 API."""
 REFUSING: Final = ("unavailable", "rate_limit", "ban", "error")
-"""With these faults, nothing is executed."""
+"""The fault kinds that reject a request without executing it."""
 _MICROSECONDS_FROM: Final = 10**14
 
 

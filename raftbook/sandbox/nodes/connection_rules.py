@@ -13,11 +13,11 @@ _PING_INTERVAL_S: Final = 20
 _PONG_TIMEOUT_S: Final = 60
 _LIFE_S: Final = 86_400
 _MESSAGES_A_SECOND: Final = 5
-"""What a client may send on a connection for market streams. Pings and pongs count too."""
+"""The most messages per second that a client may send on a market stream. Pings and pongs count too."""
 
 
 class ConnectionRules:
-    """Enforces these rules on one connection, by closing it. A pong counts only if it has a ping's payload."""
+    """Closes a WebSocket that breaks Binance's rules on pongs, lifetime or message rate. A pong must echo a ping."""
 
     def __init__(self, socket: PingingSocket, *, limits_messages: bool) -> None:
         self.limits_messages = limits_messages
@@ -35,7 +35,7 @@ class ConnectionRules:
         self._end.cancel()
 
     def admits_message(self) -> bool:
-        """Counts a message. If it is one too many, it ends the connection."""
+        """Counts a message. If the rate limit is exceeded, closes the connection and returns False."""
         now = self._loop.time()
         if self.limits_messages and len(self._heard_at) == _MESSAGES_A_SECOND and now - self._heard_at[0] < 1:
             self._socket.end(POLICY_VIOLATION, "Too many requests")

@@ -1,4 +1,4 @@
-"""The layer between a WebSocket and its door: play money for new accounts, limits and faults."""
+"""Middleware between a WebSocket and its API handler. It funds new accounts, and applies limits and faults."""
 
 from __future__ import annotations
 
@@ -29,17 +29,17 @@ from raftbook.serving.server.formats.frames import text_frame
 
 _POSITION: Final = re.compile(rb'"from_sequence"\s*:\s*[0-9]+')
 _PARSER: Final = Protocol(Side.CLIENT, max_size=None)
-"""Reads the frames that doors write. These are always whole, so all connections can share it."""
+"""Parses the frames that API handlers write. Frames are always complete, so all connections can share one parser."""
 
 Change = Callable[[dict[str, Any]], None]
-"""Gets an answer, and sends what the client should get."""
+"""A callback that intercepts a response, and sends the client an altered or delayed one."""
 
 
 class Setting(NamedTuple):
-    """What a connection needs to know of its sandbox.
+    """The sandbox settings for one WebSocket connection.
 
-    `fault_of` is None unless faults affect its single requests. Unless it `may_resume`, a subscriber gets a snapshot:
-    the sequence that it knows may be from before a reset. `rules` is None unless Binance's limits hold for it.
+    `fault_of` finds a request's fault; it is None if faults do not apply per request. If `may_resume` is false,
+    subscribers get a snapshot, as their sequence may predate a reset. `rules` is None unless Binance's limits apply.
     """
 
     service: SandboxService
@@ -50,7 +50,7 @@ class Setting(NamedTuple):
 
 
 class SandboxConversation:
-    """Passes messages on to the door. It first holds any that names a new account, or that a fault may affect."""
+    """Passes WebSocket messages to the API handler. First it funds any new account, and applies any fault."""
 
     def __init__(self, setting: Setting, begin: Begin, socket: FaultySocket) -> None:
         self._setting = setting
@@ -96,7 +96,7 @@ class SandboxConversation:
                 await work
 
     async def _meet_fault(self, raw: bytes) -> contextvars.Context | None:
-        """Returns the context in which the door takes the request, or None if a fault has answered it."""
+        """Applies the request's fault, if any. Returns the context to handle it in, or None if it was rejected."""
         setting, socket, context = self._setting, self._socket, contextvars.copy_context()
         try:
             message = msgspec.json.decode(raw, type=Message)
@@ -141,7 +141,7 @@ class SandboxConversation:
 
 
 def _visitor_of(name: str) -> Visitor | None:
-    """Describes a request on /ws-api. If it has no HTTP form, its name is its path, and it counts as a read."""
+    """Describes a /ws-api request for fault matching. Without an HTTP twin, it counts as a GET of its name."""
     if (request := REQUESTS_BY_NAME.get(name)) is not None:
         return Visitor(request.path, request.method, request.role is not None)
     own = OWN_REQUESTS.get(name)
@@ -149,9 +149,9 @@ def _visitor_of(name: str) -> Visitor | None:
 
 
 class FaultySocket:
-    """The socket as the door sees it. It can lose events and change answers. Only answers have an `id`.
+    """Wraps the socket that the API handler writes to. It can drop events and alter responses (those with an `id`).
 
-    The real socket can wait for only one coroutine at a time. While `works` is a list, `hold` adds the door's
+    The real socket can wait for only one coroutine at a time. While `works` is a list, `hold` adds the handler's
     coroutines to that list, and the caller awaits them.
     """
 
@@ -159,7 +159,7 @@ class FaultySocket:
         self._socket = socket
         self.works: list[Coroutine[None, None, None]] | None = None
         self.changes: list[tuple[object, Change]] = []
-        """Pending changes of answers, each with the id of the answer that it waits for."""
+        """The pending interceptions, as (request id, callback that gets the response)."""
         self.silent_until = 0.0
         self.events_to_lose = 0
 

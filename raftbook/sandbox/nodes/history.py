@@ -1,6 +1,6 @@
-"""Keeps the history of a sandbox's node in a thread.
+"""Runs a sandbox node's history database in a thread instead of a separate process.
 
-The imports of a new process would be most of what a reset costs. A fork must not use SQLite on macOS.
+A new process's imports would dominate the time of a reset, and a forked process must not use SQLite on macOS.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from raftbook.records.history.worker.process import connected_history, locked_fo
 
 
 class _Thread(threading.Thread):
-    """A thread that replaces the history's process."""
+    """A thread with the interface of the history database's process."""
 
     def __init__(self, connection: socket.socket, for_terms: socket.socket, settings: Settings) -> None:
         super().__init__(name="history", daemon=True)

@@ -1,4 +1,4 @@
-"""Middleware in front of a sandbox's doors: holds requests during a reset, applies faults, and opens accounts."""
+"""Middleware in front of a sandbox's APIs: holds requests during a reset, applies faults, and opens accounts."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import problem_of, problem_response
 
 _HOST: Final = "raftbook.host_of_binance"
-"""The key in the scope of a request that was sent to one of Binance's hosts."""
+"""The ASGI scope key that holds the Binance host name to which a request was sent."""
 _HAS_FAULT: Final = "raftbook.has_fault"
-"""The key in the scope of a request that a fault refuses before any route is looked up."""
+"""The ASGI scope key that marks a request as rejected by a fault before routing."""
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RECONNECT_S: Final = 10.0
 """For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
 _LAST_ANSWERS_S: Final = 0.1
-"""A ban ends a connection this much later, so that the request that began it gets its 418."""
+"""A ban closes connections after this delay, so that the request that caused the ban still gets its 418."""
 _MOST_TOLD_BYTES: Final = 300
 _MOST_UNKNOWN: Final = 100
 _DERIVATIVE_PATHS: Final = ("/fapi/", "/dapi/", "/sapi/v1/margin/", "/sapi/v1/futures/")
@@ -63,18 +63,18 @@ _GONE_PAGE: Final = (
 
 
 class Layer:
-    """The server's ASGI application. It outlives the services, since each reset creates a new service."""
+    """The ASGI middleware that applies faults and opens accounts. It survives resets, which replace the service."""
 
     def __init__(self, director: Link) -> None:
         self.has_faults = False
-        """If true, the director is asked whether a request meets a fault."""
+        """Whether faults are pending. If so, each request is checked with the controlling process (director.py)."""
         self.unknown_requests: Counter[str] = Counter()
         """How often each unsupported request has come since the last reset."""
         self._director = director
         self._is_open = asyncio.Event()
         self._requests: set[asyncio.Task[object]] = set()
         self._sockets: weakref.WeakKeyDictionary[FaultySocket, str] = weakref.WeakKeyDictionary()
-        """The WebSockets, each with its path."""
+        """Maps each open WebSocket to its URL path."""
         self._app: ASGIApp
         self._service: SandboxService
         self._limits: BinanceLimits
@@ -102,7 +102,7 @@ class Layer:
                 socket.end(GOING_AWAY, "the sandbox closes this connection on request")
 
     def note_ban(self) -> None:
-        """Ends the connections to the WebSocket API."""
+        """Handles the start of an IP ban: closes the connections to Binance's WebSocket API."""
         for socket, path in self._sockets.items():
             if path == ws_api.PATH:
                 asyncio.get_running_loop().call_later(_LAST_ANSWERS_S, socket.end, POLICY_VIOLATION, "IP banned")
@@ -250,7 +250,7 @@ def _take_host_of_binance(scope: Scope) -> None:
 
 
 def _check_served(scope: Scope) -> None:
-    """Raises BinanceError unless the host has this path. A stream of futures must not get the prices of spot."""
+    """Raises BinanceError unless the Binance host serves this path. A futures stream must not get spot prices."""
     host, path = scope.get(_HOST), scope["path"]
     if path in _WALLET_PATHS:
         return
@@ -277,7 +277,7 @@ def _is_of_browser(scope: Scope) -> bool:
 
 
 def _refusal(scope: Scope, problem: ProblemError) -> ASGIApp:
-    """Returns the error response in the format of the request's door."""
+    """Returns the error response in the format of the request's API: Binance's or /v1."""
     return refusal(in_words_of_binance(problem)) if _is_for_binance(scope) else problem_response(problem)
 
 

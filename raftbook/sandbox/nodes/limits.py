@@ -1,4 +1,4 @@
-"""Binance's limits on requests, orders and connections. All programs count as one address, as on one machine."""
+"""Simulates Binance's limits on requests, orders and connections. All clients count as one IP address."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def banned(now: float, until: float) -> Fault:
 
 
 class BinanceLimits:
-    """The RateLimits of a sandbox. It always counts, and refuses only if it `is_enforced`.
+    """The sandbox's implementation of `RateLimits`. It always counts, but rejects requests only if `is_enforced`.
 
-    Of the `limits`, it enforces those on weight, orders and connections, and only lists the others. `clock` gives
-    seconds since the epoch. `new_trades` returns the trades since its last call. `note_unknown` hears of the requests
-    on /ws-api that have no weight, since the sandbox does not know them. `note_ban` is called when a ban begins.
+    Only the `limits` on weight, orders and connections are enforced; the others are just listed. `clock` returns Unix
+    seconds. `new_trades` returns the trades since its last call. `note_unknown` is called for each unsupported /ws-api
+    request. `note_ban` is called when a ban begins.
     """
 
     def __init__(
@@ -75,7 +75,7 @@ class BinanceLimits:
         self._new_trades = new_trades
         self._note_unknown = note_unknown
         self._counts: dict[tuple[Limit, str], tuple[int, int]] = {}
-        """By limit and account: the number of the interval, and the count in it."""
+        """Maps (limit, account) to (interval number, count in that interval). The account is "" for per-IP limits."""
         self._traded: dict[int, None] = {}
         """The ids of the latest orders that have traded, as an ordered set."""
         self._ban_s = 0
@@ -91,7 +91,7 @@ class BinanceLimits:
         return count
 
     def _exceeded(self, limits: Iterable[Limit], more: int) -> Limit | None:
-        """Adds to the counts of the address. Returns the longest of these limits that refuses it."""
+        """Adds `more` to these per-IP counters. Returns the exceeded limit with the longest interval, if enforced."""
         exceeded = [limit for limit in limits if self._add(limit, more) > limit.most]
         return exceeded[-1] if exceeded and self.is_enforced else None
 
@@ -156,7 +156,7 @@ class BinanceLimits:
         if len(self._traded) > 2 * _TRADED_KEPT:
             self._traded = dict.fromkeys([*self._traded][-_TRADED_KEPT:])
 
-    # What clients are shown.
+    # Usage figures for responses and headers.
 
     def _shown(self, limits: Iterable[Limit], account: str = "") -> list[Json]:
         return [limit_json(one.kind, one.unit, one.number, one.most, self._count(one, account)) for one in limits]

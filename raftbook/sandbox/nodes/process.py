@@ -1,4 +1,4 @@
-"""The process of a sandbox's node. It serves the director's calls, and exits when the director does."""
+"""The process of a sandbox's node. It serves the controlling process (director.py), and exits with it."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ class Node:
     # The traders.
 
     async def live(self, prices: Mapping[str, float]) -> tuple[dict[str, float], int]:
-        """One step of the traders. Returns the prices that users have pushed, and the number of commands."""
+        """Runs one step of the simulated traders. Returns (prices moved by users' trades, number of commands)."""
         service = self._service
         pushed: dict[str, float] = {}
         commands: list[Command] = []
@@ -173,13 +173,13 @@ class Node:
                     raise NoQuorumError(detail)
         return service.state.index
 
-    # What else the director asks.
+    # Other calls from the controlling process.
 
     async def catch_up(self, index: int) -> None:
         await self._service.submissions.wait_applied(index, timeout_s=WAIT_S)
 
     async def rejoin(self) -> None:
-        """Returns when this node has all that the others committed during a partition."""
+        """Waits until this node has applied all that the others committed during a partition."""
         await self._wait_until_ready()
         await self._service.submissions.barrier(timeout_s=_READY_S)
 
@@ -210,7 +210,7 @@ class Node:
         return dict(self._layer.unknown_requests)
 
     async def report(self) -> tuple[list[str], list[str]]:
-        """The latest orders of users, and this node's latest refusals."""
+        """Returns (the users' latest orders, this node's latest refusals), as lines of text."""
         exchange = self._service.state.exchange
         accounts = [account for account in exchange.funds.transfers if account not in TRADERS]
         orders = [order for account in accounts for order in exchange.orders(account, open_only=False)[-_ORDERS_TOLD:]]
@@ -235,11 +235,11 @@ async def _serve(node_id: str, connection: socket.socket) -> None:
     node = Node(node_id, link)
     await link.serve({name: getattr(node, name) for name in _CALLS})
     drain_standard_error()
-    os._exit(0)  # Nothing of a sandbox is kept.
+    os._exit(0)  # No cleanup is needed: a sandbox's data is temporary.
 
 
 def main() -> None:
-    """Runs the node. The director passes the node's id as an argument, and a socket."""
+    """Runs the node. The parent process passes the node's id as an argument, and a socket for its calls."""
     configure_logs(sys.argv[1], os.environ)
     raise_descriptor_limit()
     peer_routes.install()

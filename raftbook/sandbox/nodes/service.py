@@ -32,11 +32,11 @@ WAIT_S: Final = 6.0
 _REFUSALS_KEPT: Final = 20
 
 clock_ahead_ns: Final[ContextVar[Sequence[int]]] = ContextVar("clock_ahead_ns", default=())
-"""The clock offset of the current request. It is a list, so that it can be emptied for timers that outlive it."""
+"""The current request's clock offset, from a `clock` fault. It is a list, so that timers can see it emptied later."""
 
 
 class SandboxSubmissions(Submissions):
-    """Gives new accounts play money, and keeps the latest `refusals` as sentences."""
+    """Gives new accounts play money, and keeps the latest `refusals` as lines of text."""
 
     def __init__(self, values: Values, *parts: Any) -> None:
         super().__init__(*parts)
@@ -45,7 +45,7 @@ class SandboxSubmissions(Submissions):
         self.refusals: deque[str] = deque(maxlen=_REFUSALS_KEPT)
 
     def play_money(self, accounts: Iterable[str]) -> list[Deposit]:
-        """The deposits for the accounts that have never had money."""
+        """Returns play money deposits for those of the `accounts` that have never had money."""
         exchange = self._member.state.exchange
         fee_accounts = exchange.catalog.fee_accounts
         return [
@@ -93,7 +93,7 @@ class SandboxSubmissions(Submissions):
         return await super().submit(commands, wait_s=WAIT_S)
 
     def enter_own(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> None:
-        """As `submit_own`, without waiting."""
+        """Submits the sandbox's own commands without waiting. `on_reports` gets their reports."""
         super().enter(commands, on_reports)
 
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand], batch_of: str | None = None) -> None:
@@ -108,7 +108,7 @@ class SandboxSubmissions(Submissions):
                 execution is not None
                 and not execution.accepted
                 and report.skipped is None
-                and (execution.origin, execution.sequence) == (report.origin, report.sequence)  # Not a later copy.
+                and (execution.origin, execution.sequence) == (report.origin, report.sequence)  # Not a duplicate.
                 and isinstance(event := execution.events[-1], Rejection)
             ):
                 names = (getattr(event.command, name, None) for name in ("account", "symbol", "client_order_id"))
@@ -131,10 +131,10 @@ class SandboxService(NodeService):
         self.traders = Traders(values, seed)
         self._refills = Refills(self.traders, pairs_of(config.instruments))
         self._refilled = asyncio.Event()
-        """Clear while a refill waits for the log."""
+        """This event is clear while the maker's new quotes wait to be committed."""
         self._refilled.set()
         self._refills_are_held = False
-        """True while the traders make a step or a move."""
+        """True while the simulated traders take a step or move the price."""
         super().__init__(
             config,
             node_id,
@@ -146,13 +146,14 @@ class SandboxService(NodeService):
 
     @property
     def log_time_now(self) -> int:
-        """The time that doors see, including a `clock` fault. The log's own time is not shifted: it cannot go back."""
+        """The time that the APIs see, shifted by any `clock` fault. The real log time is not, as it cannot go back."""
         return super().log_time_now + sum(clock_ahead_ns.get())
 
     async def submit_own(self, commands: Sequence[Command]) -> bool:
-        """Commands of the sandbox itself. Returns whether all were executed.
+        """Submits the sandbox's own commands. Returns whether all were executed.
 
-        It first waits for a refill, also without commands. Each HTTP request passes here, so it reads the full book.
+        It first waits for any pending refill of the maker's quotes, even without commands. Every HTTP request calls
+        this method, and so sees a refilled book.
         """
         await self._wait_for_refill()
         if not commands:
@@ -162,7 +163,7 @@ class SandboxService(NodeService):
 
     @contextlib.asynccontextmanager
     async def holding_refills(self) -> AsyncIterator[None]:
-        """Holds refills back during a step or a move, so that none comes between the traders' read and their orders."""
+        """Suspends quote refills, so that none comes between the traders' reading of the book and their orders."""
         self._refills_are_held = True
         try:
             await self._wait_for_refill()
@@ -173,7 +174,7 @@ class SandboxService(NodeService):
 
     def executed(self, result: EntryResult, watermarks: Mapping[str, int]) -> None:
         if any(run.origin.startswith(self.origin) for run in result.runs):
-            asyncio.get_running_loop().call_soon(self._refill)  # Before the answers wake a program.
+            asyncio.get_running_loop().call_soon(self._refill)  # Schedule it before the responses go out.
         super().executed(result, watermarks)
 
     def _refill(self) -> None:
@@ -194,7 +195,7 @@ class SandboxService(NodeService):
                 self._refilled.clear()
 
     async def _wait_for_refill(self) -> None:
-        """Gives up if the cluster has no leader for long. A node that is cut off does not wait."""
+        """Waits up to WAIT_S for a pending quote refill to commit. A node that is cut off does not wait."""
         if not self._refilled.is_set() and self.stale_since is None:
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._refilled.wait(), WAIT_S)

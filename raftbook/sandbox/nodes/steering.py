@@ -1,4 +1,4 @@
-"""The door /sandbox. It parses each request, and passes it to the director."""
+"""The /sandbox control API. It parses each request, and passes it to the controlling process (director.py)."""
 
 from __future__ import annotations
 
@@ -93,6 +93,6 @@ def _answer(document: Any) -> Response:
 
 
 async def _die() -> None:
-    """Kills this node, the leader that was asked to die, once its answer is on the way."""
+    """Kills this process for a `kill_leader` fault, after a short pause in which the response is sent."""
     await asyncio.sleep(_LAST_WRITE_S)
     os.kill(os.getpid(), KILL)

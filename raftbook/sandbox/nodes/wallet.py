@@ -1,4 +1,4 @@
-"""Binance's requests outside the spot API that programs need: the wallet, and the futures and margin markets."""
+"""Serves the non-spot Binance endpoints that programs need: the wallet, and empty futures and margin markets."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ def _decimal(amount: Number) -> Decimal:
 
 
 def _text(amount: Decimal) -> str:
-    """Rounded down to Binance's eight decimals."""
+    """Formats an amount, rounded down to Binance's eight decimals."""
     return decimal_text(int(amount.scaleb(_DECIMALS)), _DECIMALS)
 
 
 def _balances(call: Call) -> dict[str, tuple[Decimal, Decimal]]:
-    """What is free and what is locked of each asset."""
+    """Maps each asset to the account's (free, locked) amounts."""
     state = call.reads.state
     known = {one.asset: (one.free, one.held) for one in balances_of(state, call.known_signer.account)}
     amounts = {asset: known.get(asset, (_NOTHING, _NOTHING)) for asset in assets_of(state)}
@@ -45,7 +45,7 @@ def _amounts(free: Decimal, locked: Decimal) -> Json:
 
 
 async def _coins(call: Call) -> list[Json]:
-    """All assets. None has a network, since money does not come or go through this API."""
+    """Lists all assets. Their network lists are empty, since this API cannot deposit or withdraw."""
     closed = {"depositAllEnable": False, "withdrawAllEnable": False, "networkList": [], "ipoing": "0", "storage": "0"}
     return [
         {"coin": asset, "name": asset, **_amounts(*amounts), **closed, "isLegalMoney": False, "trading": True}
@@ -67,7 +67,7 @@ async def _own_assets(call: Call) -> list[Json]:
 
 
 def _in_bitcoin(call: Call, asset: str) -> Decimal:
-    """The price of one unit by the last trades, through as few markets as possible. 0 if no markets lead there."""
+    """Returns the asset's price in BTC, from last trades, via as few markets as possible. 0 if there is no route."""
     rates, state = [], call.reads.state
     for symbol in priced_symbols(state):
         instrument, last_price = instruments_of(state)[symbol], last_price_of(state, symbol)
@@ -82,7 +82,7 @@ def _in_bitcoin(call: Call, asset: str) -> Decimal:
 
 
 def _transfers(call: Call, kind: TransferType) -> list[AnsweredTransfer]:
-    """The page of the account's deposits or withdrawals that the request asks for, the newest first."""
+    """Returns the requested page of the account's deposits or withdrawals, newest first."""
     values, (from_time, to_time) = call.values, call.times()
     known = call.reads.state.exchange.funds.transfers.get(call.known_signer.account)
     found = [
@@ -103,7 +103,6 @@ def _transfer(one: AnsweredTransfer) -> Json:
 
 
 async def _deposits(call: Call) -> list[Json]:
-    """Lists the account's deposits, which include its play money."""
     return [
         {**_transfer(one), "addressTag": "", "insertTime": at, "completeTime": at, "walletType": 0}
         for one in _transfers(call, TransferType.DEPOSIT)
@@ -155,7 +154,7 @@ _PAGE: Final = {
     "limit": up_to(1_000, 1_000),
 }
 _SIGNED_OR_NOT: Final = dict.fromkeys(("symbol", "timestamp", "recvWindow", "signature"), TEXT)
-"""Binance wants only a key for the margin pairs, but some clients sign these requests."""
+"""Optional parameters of the margin pair requests. Binance needs only an API key, but some clients sign them."""
 
 REQUESTS: Final = (
     Request("GET /fapi/v1/exchangeInfo", "", _no_futures),
