@@ -2,11 +2,11 @@
 
 | module | holds |
 |---|---|
-| kit/ | what a benchmark is given, sends and returns; nodes and other processes; the load generator; PySyncObj |
+| kit/ | shared parts: options and results, test orders, processes, the load generator, a PySyncObj node |
 | cluster | orders through three nodes, etcd and the original PySyncObj |
 | engine, attacks, large_books | the matching engine alone |
 | recovery, feed, shards, neighbours | failures and restarts, subscribers, several clusters, large requests |
 | binance, fix, client | the API for Binance's clients, FIX, the Python client |
-| history, following | the history of a node, and its copy in a database |
+| history, following | a node's history database, and copying it into an external database |
 | age | a venue after years |
 """

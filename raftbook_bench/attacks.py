@@ -1,11 +1,10 @@
-"""Attacks on the speed of the engine, at any size.
+"""Worst-case workloads ("attacks") for the matching engine, at any size.
 
-An attack has setup commands, the timed entries (its *blow*), and the number of events that the blow must
-cause. If the numbers differ, the benchmark fails. The size is the number of orders, stops or prices that take part.
+An attack has setup commands, timed log entries (its `blow`), and the event counts that these must cause. If the counts
+differ, the benchmark fails. `size` is the number of orders, stops or prices involved; its default is the full size.
 
-There are two kinds. The blow of a *growing* attack does something `size` times. The blow of a *flat* one is always the
-same few commands, which must not cost more if more orders wait. The functions below say which kind they return. Their
-default is the full size.
+A function's return type gives the kind of attack. A `Growing` attack does something `size` times. A `Flat` attack
+always times the same few commands, whose cost must not depend on `size`. The docstrings are printed as descriptions.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ from raftbook_bench.engine import Entries, Meter, entry_bytes
 from raftbook_bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, cancel, limit, market
 
 FEW: Final = 100
-"""Commands in the blow of a flat attack."""
+"""The number of timed commands in a flat attack, whose cost must not depend on the book's size."""
 FAR: Final = 10**9
 """A price or a time far beyond all others."""
 TENTH: Final = Number(1, 1)
@@ -70,9 +69,9 @@ MONEY: Final[tuple[Command, ...]] = (
 
 
 class Attack(NamedTuple):
-    """One attack. `blow` has the commands of each timed entry, and `brings` the expected events by kind.
+    """One attack: `before` sets it up, `blow` has the commands of each timed entry, `brings` the expected event counts.
 
-    Everything `before` happens at log time 0, the first entry of the blow at `time` (ns), the next ones `step` later.
+    The setup runs at log time 0. The first timed entry has the log time `time` (ns), and each next one is `step` later.
     """
 
     before: Sequence[Command]
@@ -88,7 +87,7 @@ Flat: TypeAlias = Attack
 
 
 class Ground:
-    """An exchange before the blow, and the entries of the blow."""
+    """An exchange that is set up for an attack, and the log entries to be timed."""
 
     def __init__(self, attack: Attack) -> None:
         self.exchange = Exchange(closed_orders_kept=attack.closed_orders_kept)
@@ -100,14 +99,14 @@ class Ground:
         self.entries = [entries.make(commands) for commands in attack.blow]
 
     def check(self, events: Counter[EventKind]) -> None:
-        """Raises BenchmarkFailedError if the blow did not cause the expected events."""
+        """Raises BenchmarkFailedError if the timed entries did not cause the expected events."""
         found = Counter({kind.label: number for kind, number in events.items()})
         if any(found[label] != number for label, number in self._brings.items()):
             raise BenchmarkFailedError(f"an attack led to {dict(found)} instead of {self._brings}")
 
 
 def measure_attacks(bench: Bench) -> list[Measurement]:
-    """Times each attack at its size and at half of it: per order if it is growing, otherwise per entry."""
+    """Times each attack at full and at half size. A growing attack's cost is per order, a flat one's per entry."""
     tune_garbage_collector()  # As a node does.
     measured = []
     for attack_of_size, full_size in (GROWING | FLAT).items():
@@ -163,62 +162,62 @@ def refused(number: int, **changes: Any) -> NewOrder:
 
 
 def prices_each_better(size: int = 100_000) -> Growing:
-    """Sells at as many prices, each below all before it"""
+    """`size` sell orders are entered, each at a new best price"""
     return Attack([], each(limit(number, SELL, 2 * size - number) for number in range(size)), {"order_accepted": size})
 
 
 def prices_taken_away(size: int = 100_000) -> Growing:
-    """Orders at as many prices are canceled, the best price first"""
+    """`size` orders, each at its own price, are canceled from the best price on"""
     return Attack(ladder(size), each(map(cancel, ladder(size))), {"order_canceled": size})
 
 
 def queue_canceled_from_the_front(size: int = 100_000) -> Growing:
-    """All orders of one price are canceled, the first one first"""
+    """`size` orders at one price are canceled, oldest first"""
     return Attack(queue(size), each(map(cancel, queue(size))), {"order_canceled": size})
 
 
 def queue_canceled_from_the_back(size: int = 100_000) -> Growing:
-    """All orders of one price are canceled, the last one first"""
+    """`size` orders at one price are canceled, newest first"""
     return Attack(queue(size), each(map(cancel, reversed(queue(size)))), {"order_canceled": size})
 
 
 def queue_canceled_from_the_middle(size: int = 100_000) -> Growing:
-    """All orders of one price are canceled, from the middle outwards"""
+    """`size` orders at one price are canceled, from the middle of the queue outwards"""
     orders = queue(size)
     outwards = sorted(range(size), key=lambda number: abs(number - size // 2))
     return Attack(orders, each(cancel(orders[number]) for number in outwards), {"order_canceled": size})
 
 
 def places_given_up(size: int = 100_000) -> Growing:
-    """Every order of one price gets a higher quantity, and so moves to the back"""
+    """Each of `size` orders at one price gets a higher quantity, and so moves to the back of the queue"""
     changes = (ReplaceOrder("maker", None, f"order-{number}", None, Number(2, 0)) for number in range(size))
     return Attack(queue(size), each(changes), {"order_replaced": size})
 
 
 def young_orders_in_a_large_book(size: int = 100_000) -> Flat:
-    """Orders come and are canceled at once, in a book of as many prices"""
+    """A few orders are entered and canceled at once, in a book with `size` price levels"""
     young = [limit(size + number, BUY, 99) for number in range(FEW)]
     blow = each(command for order in young for command in (order, cancel(order)))
     return Attack(ladder(size), blow, {"order_accepted": FEW, "order_canceled": FEW})
 
 
 def takers_in_a_large_book(size: int = 100_000) -> Flat:
-    """A few market orders each empty one price level of a large book"""
+    """A few market orders each empty one price level, in a book with `size` price levels"""
     return Attack(ladder(size), each(market(size + number, BUY, 1) for number in range(FEW)), {"trade": FEW})
 
 
 def one_order_takes_one_level(size: int = 50_000) -> Growing:
-    """One market order trades with as many orders at one price"""
+    """One market order trades with `size` orders at one price"""
     return Attack(queue(size), [[market(size, BUY, size)]], {"trade": size, "order_canceled": 0})
 
 
 def one_order_takes_all_levels(size: int = 50_000) -> Growing:
-    """One market order trades with as many orders, each at its own price"""
+    """One market order trades with `size` orders, each at its own price"""
     return Attack(ladder(size), [[market(size, BUY, size)]], {"trade": size})
 
 
 def one_order_takes_icebergs(size: int = 50_000) -> Growing:
-    """One market order trades with icebergs of a hundred tips each, tip by tip"""
+    """One market order takes `size` peaks of iceberg orders, which have 100 peaks each"""
     icebergs = max(1, size // TIPS)
     tips = icebergs * TIPS
     makers = queue(icebergs, quantity=TIPS, display_quantity=Number(1, 0))
@@ -226,13 +225,13 @@ def one_order_takes_icebergs(size: int = 50_000) -> Growing:
 
 
 def one_order_cancels_own_makers(size: int = 50_000) -> Growing:
-    """One order meets as many orders of its own account, and cancels them (`cancel_oldest`)"""
+    """One order meets `size` orders of its own account, and self-trade prevention (`cancel_oldest`) cancels them"""
     taker = market(size, BUY, size, "maker", self_trade_prevention=SelfTradePrevention.CANCEL_OLDEST)
     return Attack(queue(size), [[taker]], {"order_canceled": size + 1, "trade": 0})
 
 
 def one_order_decrements_own_makers(size: int = 50_000) -> Growing:
-    """One order meets as many orders of its own account, and is decremented by each"""
+    """One order meets `size` orders of its own account, and self-trade prevention decrements it at each"""
     taker = market(size, BUY, size + 1, "maker", self_trade_prevention=SelfTradePrevention.DECREMENT_AND_CANCEL)
     return Attack(ladder(size), [[taker]], {"order_canceled": size + 1, "order_restated": size, "trade": 0})
 
@@ -242,21 +241,21 @@ def _fok(number: int, price: int, quantity: int, mode: SelfTradePrevention) -> N
 
 
 def fok_looks_over_own_orders(size: int = 50_000) -> Growing:
-    """Some `fok` orders look over as many prices, with an own order at each that they would cancel. None can fill"""
+    """Five `fok` orders scan `size` price levels, and cannot fill. Each level has an order of the same account"""
     book = [*ladder(size), *ladder(size, first=size, account="taker")]
     looks = (_fok(2 * size + number, FAR, size + 1, SelfTradePrevention.CANCEL_OLDEST) for number in range(5))
     return Attack(book, each(looks), {"order_canceled": 5, "trade": 0})
 
 
 def fok_looks_along_a_queue(size: int = 50_000) -> Growing:
-    """Some `fok` orders look along as many orders at one price, up to an own order after them"""
+    """Five `fok` orders scan `size` orders at one price, until they reach an order of their own account"""
     book = [*queue(size), limit(size, SELL, 100, account="taker")]
     looks = (_fok(size + 1 + number, 100, size + 1, SelfTradePrevention.CANCEL_NEWEST) for number in range(5))
     return Attack(book, each(looks), {"order_canceled": 5, "trade": 0})
 
 
 def market_orders_add_up_their_cost(size: int = 50_000) -> Growing:
-    """Some market orders add up what orders at as many prices cost, and then end at the first one, an own order"""
+    """Five market orders compute their cost over `size` price levels. Self-trade prevention then stops them at once"""
     book = [*ladder(size, account="taker"), *ladder(size, first=size)]
     mode = SelfTradePrevention.CANCEL_NEWEST
     looks = (market(2 * size + number, BUY, size, self_trade_prevention=mode) for number in range(5))
@@ -264,38 +263,38 @@ def market_orders_add_up_their_cost(size: int = 50_000) -> Growing:
 
 
 def one_order_pays_many(size: int = 50_000) -> Growing:
-    """One market order trades with as many orders, each at its own price, and every trade moves money"""
+    """One market order trades with `size` orders, each at its own price, and every trade moves money"""
     return Attack([*MONEY, *ladder(size)], [[market(size, BUY, size)]], {"trade": size})
 
 
 def accounts_say_that_they_are_there(size: int = 10_000) -> Flat:
-    """A few accounts repeat their `cancel_after`, beside as many others"""
+    """A few accounts renew their `cancel_after` timer, while `size` accounts have one running"""
     accounts = [CancelAfter(f"account-{number}", 60) for number in range(size)]
     return Attack([RaiseLevel(3), *accounts], each(accounts[:FEW]), {"account_changed": FEW}, time=1, step=1)
 
 
 def stops_in_a_cascade(size: int = 10_000) -> Growing:
-    """As many stops, each triggered by the trade of the one before"""
+    """`size` stop orders cascade: each is triggered by the trade of the one before"""
     stops = [stop(size + 1 + number, BUY, 100 + number) for number in range(size)]
     return Attack([*ladder(size + 1), *stops], [[market(FAR, BUY, 1)]], {"order_triggered": size, "trade": size + 1})
 
 
 def stops_at_one_price(size: int = 10_000) -> Growing:
-    """One trade triggers as many stops at one price"""
+    """One trade triggers `size` stop orders with the same stop price"""
     stops = [stop(1 + number, BUY, 100) for number in range(size)]
     before = [limit(0, SELL, 100, size + 1), *stops]
     return Attack(before, [[market(FAR, BUY, 1)]], {"order_triggered": size, "trade": size + 1})
 
 
 def stops_at_many_prices(size: int = 10_000) -> Growing:
-    """One trade triggers as many stops, each with its own price. Nobody is left to trade with them"""
+    """One trade triggers `size` stop orders, each with its own stop price. They find no liquidity"""
     stops = [stop(1 + number, BUY, 100 + number) for number in range(size)]
     before = [limit(0, SELL, 100 + size), *stops]
     return Attack(before, [[market(FAR, BUY, 1)]], {"order_triggered": size, "trade": 1, "order_canceled": size})
 
 
 def trades_beside_waiting_stops(size: int = 100_000) -> Flat:
-    """A few orders trade while as many stops on both sides go on waiting"""
+    """A few orders trade while `size` stop orders, on both sides, stay untriggered"""
     stops = [stop(1 + number, BUY, FAR + 1 + number) for number in range(size // 2)]
     stops += [stop(1 + size + number, SELL, FAR - 1 - number) for number in range(size // 2)]
     takers = (market(FAR + number, BUY, 1) for number in range(FEW))
@@ -303,7 +302,7 @@ def trades_beside_waiting_stops(size: int = 100_000) -> Flat:
 
 
 def _trailing(number: int, side: Side) -> NewOrder:
-    """It trails by 10 to 90 percent."""
+    """Returns a trailing stop order that trails by 10 to 90 percent."""
     return market(number, side, 1, order_type=OrderType.STOP, trailing_percent=Number(1_000 + number % 8_000, 2))
 
 
@@ -312,21 +311,21 @@ def _trade(number: int, price: int) -> list[NewOrder]:
 
 
 def trades_beside_trailing_stops(size: int = 100_000) -> Flat:
-    """A few trades each set a new best price for half of as many trailing stops, and trigger none"""
+    """A few trades alternate between new highs and lows. Each moves half of `size` trailing stops, and triggers none"""
     stops = [_trailing(number, SELL if number % 2 else BUY) for number in range(size)]
     trades = [_trade(number, FAR + (number if number % 2 else -number)) for number in range(1, 1 + FEW)]
     return Attack([RaiseLevel(4), *_trade(0, FAR), *stops], trades, {"trade": FEW, "order_triggered": 0})
 
 
 def trades_pass_many_best_prices(size: int = 10_000) -> Growing:
-    """As many trailing stops each have their own best price, and rising trades pass one after the other"""
+    """`size` trailing stops each have a different high-water mark, and rising trades pass these one by one"""
     falling = [order for at in range(size) for order in [*_trade(at, FAR - at), _trailing(at, SELL)]]
     rising = [_trade(size + number, FAR - size + 2 + number) for number in range(size)]
     return Attack([RaiseLevel(4), *falling], rising, {"trade": size, "order_triggered": 0})
 
 
 def trailing_stops_are_triggered(size: int = 10_000) -> Growing:
-    """One trade triggers as many trailing stops. Nobody is left to trade with them"""
+    """One trade triggers `size` trailing stops. They find no liquidity"""
     stops = [_trailing(number, SELL) for number in range(size)]
     return Attack(
         [RaiseLevel(4), *_trade(0, FAR), *stops], [_trade(1, 1)], {"order_triggered": size, "order_canceled": size}
@@ -334,25 +333,25 @@ def trailing_stops_are_triggered(size: int = 10_000) -> Growing:
 
 
 def exits_in_a_cascade(size: int = 10_000) -> Growing:
-    """As many lists, and the exit of each fills the entry of the next"""
+    """`size` one-triggers-other lists cascade: the second order of each fills the first order of the next"""
     pairs = [(limit(2 * at, SELL, 100 + at), market(2 * at + 1, BUY, 1, "maker")) for at in range(size)]
     lists = [NewList(SYMBOL, "maker", "list", ListType.OTO, orders) for orders in pairs]
     return Attack([RaiseLevel(4), *lists], [[market(FAR, BUY, 1)]], {"order_activated": size, "trade": size})
 
 
 def account_cancels_everything(size: int = 100_000) -> Growing:
-    """One `cancel_all` of an account with as many orders, each at its own price"""
+    """One `cancel_all` cancels `size` orders, each at its own price"""
     return Attack(ladder(size), [[CancelAll("maker")]], {"order_canceled": size})
 
 
 def account_is_blocked(size: int = 100_000) -> Growing:
-    """An account with as many orders is blocked, each at its own price"""
+    """An account is blocked, which cancels its `size` orders, each at its own price"""
     blow = [[SetAccountStatus("maker", AccountStatus.BLOCKED)]]
     return Attack([RaiseLevel(3), *ladder(size)], blow, {"order_canceled": size})
 
 
 def account_cancels_nothing_again(size: int = 100_000) -> Flat:
-    """Some `cancel_all` of an account that had as many orders, and of one that never had any"""
+    """A few `cancel_all` commands find nothing: one account used to have `size` orders, the other never had any"""
     gone = [limit(size + number, BUY, 99, account="taker") for number in range(size)]
     again = each([CancelAll("taker"), CancelAll("nobody")] * (FEW // 2))
     return Attack([*ladder(size), *gone, CancelAll("taker")], again, {"mass_canceled": FEW})
@@ -366,53 +365,53 @@ def _expiring(moments: Iterable[int]) -> list[NewOrder]:
 
 
 def orders_expire_at_once(size: int = 100_000) -> Growing:
-    """As many orders expire at one time"""
+    """`size` orders expire at the same time"""
     return Attack(_expiring([10] * size), [[Tick()]], {"order_canceled": size}, time=10)
 
 
 def orders_of_many_moments_expire(size: int = 100_000) -> Growing:
-    """As many orders, each with its own time, expire in one entry"""
+    """`size` orders, each with its own expiry time, expire in one log entry"""
     return Attack(_expiring(range(10 + size, 10, -1)), [[Tick()]], {"order_canceled": size}, time=FAR)
 
 
 def few_orders_expire_before_many(size: int = 100_000) -> Flat:
-    """A few orders expire one by one, while as many expire later, each at its own time"""
+    """A few orders expire one by one, while `size` others wait, each with its own later expiry time"""
     return Attack(
         _expiring([*range(1, FEW + 1), *range(FAR, FAR + size)]), [[]] * FEW, {"order_canceled": FEW}, time=1, step=1
     )
 
 
 def auction_gathers(size: int = 10_000) -> Growing:
-    """One entry with as many orders that all cross, after which there is one indication"""
+    """One log entry adds `size` crossing orders to an auction. The indicative price is published once"""
     return Attack([AUCTION], [crossing(size)], {"order_accepted": size, "indicative_changed": 1, "trade": 0})
 
 
 def auction_tells_again(size: int = 10_000) -> Growing:
-    """Some entries change an auction in which orders at as many prices cross"""
+    """Ten log entries each change the indicative price or volume of an auction with `size` crossing price levels"""
     more = (limit(size + number, BUY, 4 * size + number) for number in range(10))
     return Attack([AUCTION, *crossing(size)], each(more), {"indicative_changed": 10})
 
 
 def auction_refuses_and_stays(size: int = 10_000) -> Flat:
-    """A few orders are refused in an auction in which orders at as many prices cross"""
+    """A few orders are rejected during an auction with `size` crossing price levels"""
     too_small = (limit(size + number, BUY, 4 * size)._replace(quantity=TENTH) for number in range(FEW))
     return Attack([AUCTION, *crossing(size)], each(too_small), {"order_rejected": FEW, "indicative_changed": 0})
 
 
 def auction_beside_a_large_book(size: int = 100_000) -> Flat:
-    """A few entries change an auction in which few orders cross, and orders at as many prices do not"""
+    """A few log entries change an auction in which few orders cross, while `size` price levels do not cross"""
     book = [limit(number, SELL, FAR + number) for number in range(size)]
     more = (limit(size + number, BUY, FAR) for number in range(FEW))
     return Attack([AUCTION, *book], each(more), {"indicative_changed": FEW})
 
 
 def auction_uncrosses(size: int = 50_000) -> Growing:
-    """One `uncross` of as many orders, each at its own price"""
+    """One `uncross` matches `size` orders, each at its own price"""
     return Attack([AUCTION, *crossing(size // 2 * 2)], [[Uncross(SYMBOL)]], {"trade": size // 2})
 
 
 def auction_uncrosses_icebergs(size: int = 50_000) -> Growing:
-    """One `uncross` of icebergs on both sides, with a hundred tips each"""
+    """One `uncross` matches `size` peaks of iceberg orders on each side. Each order has 100 peaks"""
     icebergs = max(1, size // TIPS)
     tips = icebergs * TIPS
     orders = queue(2 * icebergs, quantity=TIPS, display_quantity=Number(1, 0))
@@ -421,7 +420,7 @@ def auction_uncrosses_icebergs(size: int = 50_000) -> Growing:
 
 
 def auction_leaves_many_over(size: int = 50_000) -> Growing:
-    """One `uncross` in which nothing trades, and as many market and `ioc` orders are canceled"""
+    """One `uncross` trades nothing, and cancels `size` market and `ioc` orders"""
     ioc = TimeInForce.IOC
     orders = [
         market(number, BUY, 1) if number % 2 else limit(number, BUY, number + 1, time_in_force=ioc)
@@ -431,8 +430,8 @@ def auction_leaves_many_over(size: int = 50_000) -> Growing:
 
 
 def auction_refuses_for_its_range(size: int = 50_000) -> Growing:
-    """One `uncross` in which as many sells exceed 64 bits, one after the other"""
-    # A sell fits at its own price, 1. At the price of the last trade, one buy uses up the range.
+    """One `uncross` cancels `size` sell orders in turn, because their traded value would exceed 64 bits"""
+    # A sell's value fits 64 bits at its own price of 1. At the last trade's price, one fill uses up that range.
     last_trade = [limit(2 * size, SELL, 2**30), market(2 * size + 1, BUY, 1)]
     orders = [limit(number, SELL, 1, 2**40) for number in range(size)]
     orders += [limit(size + number, BUY, 2**30, 2**32) for number in range(size)]
@@ -440,12 +439,12 @@ def auction_refuses_for_its_range(size: int = 50_000) -> Growing:
 
 
 def copies_of_accepted_orders(size: int = 50_000) -> Growing:
-    """As many orders are entered a second time"""
+    """`size` accepted orders are sent again, as duplicates"""
     return Attack(ladder(size), each(ladder(size)), {"order_accepted": size})
 
 
 def orders_beyond_the_memory(size: int = 50_000) -> Growing:
-    """As many orders end on arrival, and the account remembers half of them"""
+    """`size` orders end on arrival. The account's memory of closed orders holds only half of them"""
     ended = (market(number, BUY, 1) for number in range(size))
     return Attack(
         [], each(ended), {"order_accepted": size, "order_canceled": size}, closed_orders_kept=max(1, size // 2)
@@ -453,46 +452,46 @@ def orders_beyond_the_memory(size: int = 50_000) -> Growing:
 
 
 def orders_beyond_the_limit(size: int = 100_000) -> Flat:
-    """An account has as many open orders as the instrument allows, and enters more"""
+    """An account has reached the instrument's limit of `size` open orders, and enters a few more"""
     limited = INSTRUMENT._replace(symbol="LIMITED", max_open_orders=size)
     orders = ladder(size + FEW, symbol="LIMITED")
     return Attack([limited, *orders[:size]], each(orders[size:]), {"order_rejected": FEW, "order_accepted": 0})
 
 
 def copies_of_refused_orders(size: int = 50_000) -> Growing:
-    """As many orders are refused, remembered, and entered a second time with a later `not_after`"""
+    """`size` rejected orders, which the exchange still remembers, are sent again with a later `not_after`"""
     before = [refused(number) for number in range(size)]
     copies = (refused(number, not_after=20 + size - number) for number in range(size))
     return Attack(before, each(copies), {"order_rejected": size}, closed_orders_kept=size)
 
 
 def refused_orders_beyond_the_memory(size: int = 50_000) -> Growing:
-    """As many orders are refused, and the account remembers half of them"""
+    """`size` orders are rejected. The account's memory of rejections holds only half of them"""
     blow = each(refused(number) for number in range(size))
     return Attack([], blow, {"order_rejected": size}, closed_orders_kept=max(1, size // 2))
 
 
 def refused_orders_are_forgotten(size: int = 50_000) -> Growing:
-    """As many refused orders are forgotten at one time"""
+    """`size` remembered rejections expire at the same time"""
     before = [refused(number) for number in range(size)]
     return Attack(before, [[Tick()]], {"ticked": 1}, time=11, closed_orders_kept=size)
 
 
 def one_id_refused_with_much_content(size: int = 50_000) -> Growing:
-    """As many refusals under one client order id, until an order with this id is accepted"""
+    """`size` different orders with one client order id are rejected, and then one with that id is accepted"""
     blow = [*(refused(0)._replace(price=Number(1 + number, 0)) for number in range(size)), limit(0, SELL, 100)]
     return Attack([], each(blow), {"order_rejected": size, "order_accepted": 1}, closed_orders_kept=size)
 
 
 def one_id_goes_through_generations(size: int = 10_000) -> Flat:
-    """A few orders use a client order id again, under which as many later generations were refused"""
+    """A few orders reuse a client order id, under which `size` orders with a higher `generation` were rejected"""
     before = [refused(0)._replace(generation=FAR + number) for number in range(size)]
     again = (market(0, BUY, 1, "maker", generation=1 + number) for number in range(FEW))
     return Attack([RaiseLevel(4), *before], each(again), {"order_accepted": FEW}, closed_orders_kept=size)
 
 
 def _returning(kind: str) -> dict[Callable[[int], Attack], int]:
-    """All attacks of this kind, each with its full size."""
+    """Maps each attack function whose return type is `kind` to its default size."""
     functions = [one for one in globals().values() if getattr(one, "__annotations__", {}).get("return") == kind]
     return {attack: attack.__defaults__[0] for attack in functions}
 

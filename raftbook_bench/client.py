@@ -46,7 +46,7 @@ WAYS: Final[dict[str, tuple[Callable[[RaftbookClient, Orders], Awaitable[None]],
     "session": (_session, 2_000, f"`Session.send`, {MAX_OUTSTANDING} at a time; binary if compiled"),
     "pipeline": (_pipeline, 2_000, "`pipeline`, over HTTP"),
 }
-"""The ways of sending by name: the function, the orders per round, and the client call that it uses."""
+"""Maps the name of each way of sending to (function, orders per round, description of the client call)."""
 
 
 async def measure_client(bench: Bench) -> list[Measurement]:

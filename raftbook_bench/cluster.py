@@ -1,4 +1,4 @@
-"""Orders through three nodes, and the same orders as bytes through etcd and the original PySyncObj."""
+"""Benchmarks a three-node cluster. For comparison, sends the same orders as bytes to etcd and unmodified PySyncObj."""
 
 from __future__ import annotations
 
@@ -84,11 +84,11 @@ COMPARED: Final = {
     ("stock", "by default"): ("one at a time", "512 outstanding"),
     ("etcd", "at its leader"): ("one at a time", "64 outstanding", "512 outstanding"),
 }
-"""The loads with which other systems are measured."""
+"""Maps (other system, its setting) to the names of the loads with which it is measured."""
 
 
 class Scenario(NamedTuple):
-    """A system and its load. `place` is where orders enter; for PySyncObj (`stock`), when its leader sends them."""
+    """A system and its load. `place` is the node that gets the orders; for PySyncObj (`stock`), its send setting."""
 
     system: str
     place: str
@@ -145,16 +145,17 @@ def count_cluster_steps(bench: Bench, scenarios: Sequence[Scenario]) -> int:
 
 
 async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
-    """Measures the scenarios. The lasting run and the comparison with etcd get new clusters."""
+    """Measures the scenarios. The long run and the comparison with etcd get new clusters."""
     measured = await _measure_loads(bench, [one for one in scenarios if one.kind != LASTING], folder)
     measured += [await measure_lasting(bench, folder / "lasting") for one in scenarios if one.kind == LASTING]
     return measured + await compare_with_etcd(bench, scenarios, folder / "rounds")
 
 
 async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = True) -> Measurement:
-    """One cluster gets the long run in rounds, and then restarts. Before each round, a new cluster gets a short run.
+    """Measures a long run in rounds on one cluster, then its restarts. Before each round, a new cluster gets a short
+    run.
 
-    The rates are those of all rounds together, since a median would hide the rounds with snapshots.
+    Rates are computed over all rounds together, since a median would hide the rounds with snapshots.
     """
     name, round_s = f"{LASTING} at the leader", max(bench.round_s, LONG_RUN * bench.seconds / bench.rounds)
     bench.announce(name)
@@ -201,7 +202,7 @@ async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = 
 
 
 def _sizes(nodes: Sequence[Node]) -> dict[str, float]:
-    """Returns the largest sizes among the nodes: peak memory without child processes, log and snapshots, history."""
+    """Returns the nodes' maximum of: peak memory (without children), log plus snapshots, and history database."""
     folders = [node.log_folder for node in nodes if node.log_folder]
     of_history = [_bytes_in(folder / HISTORY_FOLDER) for folder in folders]
     others = [_bytes_in(folder) - size for folder, size in zip(folders, of_history, strict=True)]
@@ -215,7 +216,7 @@ def _sizes(nodes: Sequence[Node]) -> dict[str, float]:
 def _bytes_in(folder: Path) -> int:
     size = 0
     for path in folder.rglob("*"):
-        with contextlib.suppress(FileNotFoundError):  # The node may just have replaced it.
+        with contextlib.suppress(FileNotFoundError):  # The node may have just replaced the file.
             size += path.stat().st_size
     return size
 
@@ -299,7 +300,7 @@ def _of_round(result: Result) -> dict[str, float]:
 
 
 async def _measure_loads(bench: Bench, scenarios: Sequence[Scenario], folder: Path) -> list[Measurement]:
-    """One cluster of each system gets all its loads in turn."""
+    """Starts one cluster per system, and measures each of its loads in turn."""
     measured = []
     for system, alike in groupby(scenarios, key=lambda scenario: scenario.system):
         chosen = list(alike)
@@ -320,7 +321,7 @@ async def _measure_loads(bench: Bench, scenarios: Sequence[Scenario], folder: Pa
 
 
 def _figures(result: Result) -> dict[str, float]:
-    """Returns a load's figures. Of the followers and of the observers, the busiest one counts."""
+    """Returns a load's figures. The follower and observer figures are those of the busiest such node."""
     leader, *followers = result.usage[:VOTERS]
     observers = result.usage[VOTERS:]
     orders, elapsed_s = max(1, result.commands), result.elapsed_s
@@ -356,16 +357,16 @@ def _figures(result: Result) -> dict[str, float]:
 
 Run = Callable[[Scenario], Awaitable[Result]]
 Send = Callable[[Load, Sequence[tuple[str, str]], Sequence[Node]], Awaitable[Result]]
-"""Sends a load to its targets. By default, that is `_load_and_rest`."""
+"""A function that sends a load to its targets and measures it. The default is `_load_and_rest`."""
 
 
 @contextlib.asynccontextmanager
 async def _raftbook(
     bench: Bench, folder: Path, scenarios: Sequence[Scenario], send: Send | None = None
 ) -> AsyncIterator[Run]:
-    """Runs raftbook, with a symbol for each load. In an open loop, a connection may have 20 s of orders open.
+    """Runs a raftbook cluster with one symbol per scenario, and yields a function that measures a scenario.
 
-    Observers join before the first load that enters there or, if the user wants some, before all loads.
+    At a fixed rate, a connection may have 20 s of orders outstanding. Observers join when a load first needs them.
     """
     symbols = [f"BENCH{number}" for number in range(len(scenarios))]
     due = 20 * max(scenario.load.rate for scenario in scenarios) // STREAMS

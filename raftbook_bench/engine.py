@@ -1,4 +1,4 @@
-"""The engine alone: one process, no network, no disk."""
+"""Benchmarks the matching engine alone: one process, no network, no disk."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ class Entries:
         self._index = self._sequence = 0
 
     def make(self, commands: Iterable[Command]) -> tuple[int, Entry]:
-        """One entry, with its index."""
+        """Returns (log index, entry) for the next log entry, which holds `commands`."""
         entry = Entry(self.time_ns, (Run("bench-1", self._sequence + 1, tuple(commands)),))
         self.time_ns += self.step_ns
         self._sequence += len(entry.runs[0].commands)
@@ -119,7 +119,7 @@ class Meter:
 
 
 class Engine:
-    """Executes commands in log entries of 100: through the state machine with digests, or the exchange alone."""
+    """Executes commands in log entries of 100. With `digests` it uses the whole state machine, else only the engine."""
 
     def __init__(self, *, digests: bool = False) -> None:
         self._digests = digests
@@ -143,8 +143,8 @@ Chunks = Iterator[Sequence[Command]]
 
 
 def mixed_flow(_engine: Engine, _bench: Bench) -> Chunks:
-    """Generated orders for one symbol, 40 % of them cancels. The state machine also keeps the digests, and the
-    bare book only matches
+    """Generated orders for one symbol, 40 % of them cancels. "State machine" also computes the digests, and "bare book"
+    is a minimal matcher for comparison
     """
     flow = OrderFlow(SEED)
     while True:
@@ -152,7 +152,7 @@ def mixed_flow(_engine: Engine, _bench: Bench) -> Chunks:
 
 
 def deep_book(engine: Engine, bench: Bench) -> Chunks:
-    """New orders join the end of 1,000 price levels, and the oldest orders are canceled, in a book that stays large"""
+    """New orders join the queues of 1,000 price levels while the oldest are canceled, so the book stays large"""
     orders = resting_orders()
     resting = deque(islice(orders, bench.resting_orders))
     engine.execute(resting)
@@ -171,7 +171,7 @@ def sweeps(engine: Engine, _bench: Bench) -> Chunks:
 
 
 def cancels(engine: Engine, _bench: Bench) -> Chunks:
-    """Orders at 1,000 prices are canceled in any order. Entering them is not timed"""
+    """Orders at 1,000 prices are canceled in random order. Entering them is not timed"""
     orders, random = resting_orders(), Random(SEED)  # noqa: S311 (repeatable, not secret)
     while True:
         resting = list(islice(orders, CHUNK))
@@ -181,7 +181,7 @@ def cancels(engine: Engine, _bench: Bench) -> Chunks:
 
 
 def recorded_day(engine: Engine, _bench: Bench) -> Chunks:
-    """The commands that restore all orders and trades of AMZN at Nasdaq on 2012-06-21 (LOBSTER's sample)"""
+    """Commands that reproduce all orders and trades of AMZN at Nasdaq on 2012-06-21 (LOBSTER's sample)"""
     path = recorded_file()
     if path is None:
         _tell(f"{RECORDED} is left out, since {RECORDED_FILE} is missing; name its folder in RAFTBOOK_TEST_DATA")
@@ -198,7 +198,7 @@ def _tell(sentence: str) -> None:
 
 
 def recorded_file() -> Path | None:
-    """Returns the recorded day, if RAFTBOOK_TEST_DATA names a folder that has it."""
+    """Returns the path of the recorded Nasdaq data, or None unless RAFTBOOK_TEST_DATA names a folder with it."""
     folder = os.environ.get("RAFTBOOK_TEST_DATA", "")
     path = Path(folder) / RECORDED_FILE
     return path if folder and path.is_file() else None
@@ -229,7 +229,7 @@ def measure_engine(bench: Bench) -> list[Measurement]:
 
 
 def _measure(name: str, scenario: Callable[[Engine, Bench], Chunks], bench: Bench) -> list[Measurement]:
-    """The bare book executes the mixed flow alternately with the engine, so both meet the same load of the machine."""
+    """Times one scenario. For "mixed flow", `BareBook` alternates with the engine, to share the machine's noise."""
     engine = Engine(digests=name == "state machine")
     measured: dict[str, Engine | BareBook] = {name: engine}
     if name == "mixed flow":
@@ -267,13 +267,13 @@ def measure_memory(bench: Bench) -> Measurement:
 # ---------------------------------------------------------------- the engine as a library
 
 Call = tuple[Any, Any, Any, int, int, Any, bool]
-"""Account, name of the order, side (None to cancel), price (0 at the market), quantity, time in force, post-only."""
+"""(account, client order id, side or None for a cancel, price or 0 for market, quantity, time in force, post-only)."""
 Traded = list[tuple[Any, int, int]]
-"""Each trade as (name of the maker's order, price, quantity)."""
+"""Each trade as (the maker's client order id, price, quantity)."""
 
 
 def measure_plain_calls(bench: Bench) -> list[Measurement]:
-    """Times each library on empty books in each round. They alternate, so the machine's load affects all equally."""
+    """Times raftbook as a library, and optionally `matching-engine`. They alternate, to share the machine's noise."""
     flow = (command for command in OrderFlow(SEED) if isinstance(command, NewOrder | CancelOrder))
     calls = [_call_of(command) for command in islice(flow, bench.resting_orders)]
     kinds: dict[str, type[PlainCalls | MatchingEngine]] = {PLAIN_CALLS: PlainCalls}
@@ -394,11 +394,11 @@ class MatchingEngine:
 ANY_PRICE: Final = 1 << 40
 
 BareCommand = tuple[str, int, int, int, bool]
-"""Order id, side (1 to buy, -1 to sell, 0 to change or cancel an order), price or 0, quantity or 0, may it rest?"""
+"""(order id, side, price or 0, quantity or 0, whether it may rest). Side: 1 buys, -1 sells, 0 amends or cancels."""
 
 
 def bare_command(command: Any) -> BareCommand:
-    """Converts a command for BareBook: FOK becomes IOC, post-only is ignored, and a new quantity is the open one."""
+    """Converts a command for BareBook. FOK becomes IOC, post-only is dropped, and a replace sets the open quantity."""
     side = {Side.BUY: 1, Side.SELL: -1}.get(getattr(command, "side", None), 0)  # type: ignore[arg-type]
     price, quantity = (getattr(getattr(command, name, None), "mantissa", 0) for name in ("price", "quantity"))
     rests = getattr(command, "time_in_force", TimeInForce.GTC) is TimeInForce.GTC
@@ -406,7 +406,7 @@ def bare_command(command: Any) -> BareCommand:
 
 
 class BareSide:
-    """One side of a BareBook. A level's key is its price, negated for buys, so the best key is the lowest."""
+    """One side of a BareBook. A price level's key is its price, negated for buys, so the best key is the lowest."""
 
     __slots__ = ("best", "levels")
 
@@ -415,7 +415,7 @@ class BareSide:
         self.best = ANY_PRICE + 1
 
     def drop(self, key: int) -> None:
-        """Removes an empty level."""
+        """Removes an empty price level."""
         del self.levels[key]
         if key == self.best:
             self.best = self.levels.peekitem(0)[0] if self.levels else ANY_PRICE + 1
@@ -424,14 +424,14 @@ class BareSide:
 class BareBook:
     """A minimal order book in plain Python, to compare the engine with. It matches by price and time, and does no more.
 
-    `trades`: order id of the maker, price, quantity.
+    `trades` has (maker's order id, price, quantity) for each trade.
     """
 
     def __init__(self) -> None:
         self.trades: list[tuple[str, int, int]] = []
         self._sides = {1: BareSide(), -1: BareSide()}
         self._orders: dict[str, tuple[int, int]] = {}
-        """Side and key of each order."""
+        """Maps an order id to (side, key of its price level)."""
 
     def execute(self, commands: Sequence[Command], meter: Meter) -> None:
         """Executes and times the commands, in batches of the same size as the engine's."""

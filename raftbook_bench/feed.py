@@ -24,11 +24,11 @@ UPDATE: Final = re.compile(
     rb'(?:,"log_index":(\d+),"timestamp":(\d+))?'
 )
 DROPPED: Final = re.compile(rb"\x88.\x0f\xa8.*", re.DOTALL)
-"""A close frame with the code 4008."""
+"""Matches the WebSocket close frame (code 4008) with which a node drops a subscriber."""
 
 
 def feed_steps(bench: Bench) -> dict[str, int]:
-    """Returns each step's name, with the interval in ms over which updates are merged."""
+    """Maps each step's name to the interval in ms over which feed updates are merged; 0 means no merging."""
     intervals = (0, 100) if bench.interval_ms is None else (bench.interval_ms,)
     return {f"feed, one update in {ms} ms" if ms else "feed, every update": ms for ms in intervals}
 
@@ -98,7 +98,7 @@ async def _measure(bench: Bench, interval_ms: int) -> dict[str, float]:
 class Told(NamedTuple):
     """The subscribers' result. `complete` counts those that got everything. `cpu` is their total share of a core.
 
-    `entries`: log index, log time (ns), and when the entry arrived at each sampled subscriber (ns).
+    `entries` has (log index, log time, arrival times at the sampled subscribers) for each update. Times are in ns.
     """
 
     complete: int
@@ -121,7 +121,7 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
     for polls in count():
         if last in stream[-10_000:] and all(one.position == len(stream) or one.is_closed for one in everybody):
             break
-        if polls % 250 == 0:  # Prevents the node's pings to silent clients, which would make the streams differ.
+        if polls % 250 == 0:  # Send pongs, or the node would ping idle clients, and their streams would differ.
             for one in everybody:
                 one.transport.write(b"\x8a\x80" + bytes(4))
         await asyncio.sleep(0.02)
@@ -142,13 +142,13 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
 
 
 class Subscriber(asyncio.Protocol):
-    """One subscriber. All must get the same bytes: the first to get them adds them to `stream`, the others compare."""
+    """A subscriber that checks its bytes against the shared `stream`. The first to get new bytes appends them."""
 
     def __init__(self, stream: bytearray, interval_ms: int, *, is_sampled: bool) -> None:
         self.position = 0
         self.is_closed = self.is_dropped = False
         self.arrivals: list[tuple[int, int]] = []
-        """For a sampled subscriber: its position in the stream after each arrival, and the time in ns."""
+        """(position in the stream, time in ns) after each read. Recorded only if this subscriber is sampled."""
         self.transport: asyncio.Transport
         self._stream = stream
         self._interval = {"interval_ms": interval_ms} if interval_ms else {}

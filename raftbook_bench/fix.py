@@ -10,7 +10,7 @@ from raftbook_bench.kit.processes import fix_market, nodes_of
 
 _JSON: Final = Load("websocket", 9, 512, accounts_each=1)
 LOADS: Final = {"/v1/stream": _JSON, "FIX": _JSON._replace(protocol="fix", account_prefix="fix")}
-"""A session has one account. Each load has its own accounts and its own book, so no JSON order causes a FIX report."""
+"""The compared loads, with one account per connection. They use separate books, so JSON orders cause no FIX reports."""
 _HOW: Final = (
     f"{_JSON.outstanding} orders, replaces and cancels open at a time on {_JSON.connections} connections to the leader "
     "of three nodes with fsync. Each connection has one account. Over FIX, it also gets a report of each fill"

@@ -1,4 +1,4 @@
-"""`raftbook history follow`: how fast it copies, how late a trade arrives, and what that costs the cluster."""
+"""Benchmarks `raftbook history follow`, which copies trades to a database: its speed, lag and cost to the cluster."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ from raftbook_bench.kit.processes import (
 
 STEPS: Final = ("a follower copies trades", "a follower under 1,000 orders/s", "the highest rate with a follower")
 SHARE: Final = 10
-"""The benchmark copies `Bench.trades` divided by this number."""
+"""This benchmark copies only one in this many of the `Bench.trades` trades."""
 STEADY: Final = Load("websocket", 9, rate=1_000)
 HIGHEST: Final = Load("websocket", 9, 512)
 LEAST_ROUNDS: Final = 4
@@ -54,7 +54,7 @@ Ask = Callable[[str], list[Any]]
 
 @contextlib.contextmanager
 def _database(bench: Bench) -> Iterator[tuple[list[str], Ask]]:
-    """Yields the follower's arguments, and a function that queries the copy. Missing tables give no rows."""
+    """Yields the arguments for `history follow`, and a function that queries its database. No table means no rows."""
     connection: Any
     if bench.database is None:
         file = bench.folder / "copy.sqlite"
@@ -90,7 +90,7 @@ async def measure_following(bench: Bench, *, has_cost: bool = True) -> list[Meas
     with _database(bench) as (arguments, ask):
 
         async def until_copied(trade_id: int) -> int:
-            """Returns the latest trade of the copy."""
+            """Waits until the database has this trade. Returns the latest trade id in it."""
             seen, give_up_at = 0, time.monotonic() + DEADLINE_S
             while seen < trade_id:
                 await asyncio.sleep(_POLL_S)
@@ -158,9 +158,9 @@ async def _last_trade_id(node: Node) -> int:
 
 
 async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) -> Measurement:
-    """Pauses and resumes the follower under one load, so that both rates are measured under the same conditions.
+    """Measures the cluster's rate with the copying process running and paused, in turns, under one continuous load.
 
-    A round begins a while after its signal, since the node may still work on a request from before.
+    Each measurement starts a while after the signal, since the node may still be serving an earlier request.
     """
     rounds, round_s, settle_s = max(LEAST_ROUNDS, bench.rounds), bench.round_s, bench.round_s / 2
     running_s, cycle_s = round_s + settle_s / 2, 2 * round_s + 1.6 * settle_s
@@ -168,7 +168,7 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
     load = asyncio.create_task(run_load(unbroken, HIGHEST, [(leader.address, SYMBOL)]))
 
     async def taken(at_s: float) -> tuple[float, float]:
-        """Waits until `at_s`. Returns the number of commands in the leader's entries, and the time of that reading."""
+        """Waits until `at_s`. Returns (the number of commands that the leader has logged, the time of that reading)."""
         await asyncio.sleep(at_s - time.perf_counter())
         usage = await asyncio.to_thread(usage_of, leader)
         return usage["entry_submissions_sum"], usage["at_s"]

@@ -1,4 +1,4 @@
-"""Measures a node's history: the disk space of many trades, and the time of queries about them."""
+"""Measures a node's history database: the disk space of many trades, and the time of queries about them."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ PAUSE_NS: Final = 100_000_000
 """The time between trades. Ten trades a second make 50 million in two months."""
 START_NS: Final = 1_750_000_000_000_000_000
 FEW_TRADES: Final = 200_000
-"""For comparison, each query also runs on a history with this many trades in the same period."""
+"""For comparison, each query also runs on a database with this many trades in the same period."""
 ACCOUNT: Final = ACCOUNTS[7]
 REPETITIONS: Final = 20
 SEED: Final = 1
 
 
 def trades(count: int, pause_ns: int = PAUSE_NS) -> Iterator[list[bytes]]:
-    """Yields the items of a deposit and `count` trades. Each ends the taker's order, every second one the maker's."""
+    """Yields batches of records for a deposit and `count` trades. All taker orders and half the makers' get filled."""
     numbers = Random(SEED)  # noqa: S311 (repeatable numbers are wanted)
     items = [encode_plain((TRANSFERRED, 1, START_NS, TransferType.DEPOSIT, ACCOUNT, "USD", (1, 0), "r1", None, False))]
     prices = dict.fromkeys(SYMBOLS, 100_000)
@@ -74,7 +74,7 @@ def questions(count: int, pause_ns: int = PAUSE_NS) -> dict[str, Query]:
 
 
 async def measure_history(bench: Bench) -> list[Measurement]:
-    """Measures the history's store in this process, without a node."""
+    """Measures the history database in this process, without a node."""
     few = min(FEW_TRADES, bench.trades)
     long_pause_ns = PAUSE_NS * bench.trades // few
     with (

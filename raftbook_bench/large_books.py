@@ -1,4 +1,4 @@
-"""What operations cost as the book grows, and how long Python's garbage collector holds up a node with a large book."""
+"""Measures how operation costs grow with the book, and how long garbage collection pauses a node with a large book."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ OPERATIONS: Final = 1_000
 """The number of timed operations of each kind, at each size of the book."""
 SHAPES: Final = {"at 500 prices": 500, "each at its price": 2**22}
 SCATTER: Final = 2_654_435_761
-"""Odd, so its multiples reach all 2**22 prices, in an order that looks random (Knuth's hash)."""
+"""A multiplier that scatters order numbers over prices (Knuth's hash). It is odd, so it reaches all 2**22 prices."""
 
 
 def book_sizes(bench: Bench) -> list[int]:
@@ -105,7 +105,7 @@ PAUSE_STEPS: Final = ("filling the book", "trading in the full book")
 
 
 async def measure_pauses(bench: Bench) -> list[Measurement]:
-    """Two processes apply the same entries at the same time. One is tuned as a node is."""
+    """Measures GC pauses in two processes that apply the same entries: one with a node's GC tuning, one without."""
     entries, paths = Entries(), []
     steps: dict[str, Iterable[Command]] = {
         PAUSE_STEPS[0]: chain([INSTRUMENT], islice(resting_orders(), bench.largest_book)),
@@ -135,7 +135,7 @@ async def apply_entries(paths: Sequence[Path], is_tuned: bool) -> list[dict[str,
         tune_garbage_collector()
     state, regular, index, looked_at_s = StateMachine(), RegularLooks(), count(1), time.monotonic()
     looks: list[tuple[int, float]] = []
-    """Each collection's generation and processor time: first its start, and when it has ended, its duration."""
+    """(generation, CPU seconds) for each garbage collection. While one runs, the time is its start time."""
 
     def note(phase: str, about: dict[str, int]) -> None:
         now_s = time.thread_time()
@@ -153,7 +153,7 @@ async def apply_entries(paths: Sequence[Path], is_tuned: bool) -> list[dict[str,
             while length := file.read(4):
                 commands += len(state.apply(next(index), file.read(int.from_bytes(length, "big"))))
                 if is_tuned and time.monotonic() - looked_at_s >= LOOK_INTERVAL_S:
-                    regular.look()  # As the loop of a node does.
+                    regular.look()  # Collect periodically, as a node's event loop does.
                     looked_at_s = time.monotonic()
         used_s = time.process_time() - began_s
         times_s = [time_s for _, time_s in looks] or [0.0]

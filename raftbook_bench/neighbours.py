@@ -60,15 +60,15 @@ from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, no
 BATCH: Final = 10_000
 """The most commands that a request may have."""
 REPEATS: Final = 500
-"""Commands in a request that changes nothing."""
+"""The number of commands in each request that tests commands without effect, such as rejected orders."""
 ABREAST: Final = 8
 """The number of concurrent reads and subscriptions."""
 FEW: Final = 100
-"""Orders in the small book."""
+"""The number of orders in the small book, which is the baseline for the large one."""
 TIPS: Final = 100
 """The largest number of peaks that an iceberg order may have."""
 ACCOUNT_LIMIT: Final = 10_000
-"""The open orders and the allowance of an account, as in a venue that requires keys."""
+"""Each account's limit on open orders, and its order allowance, as in a venue that requires API keys."""
 CRASH_STOPS: Final = 5_000
 EXPIRING: Final = 200_000
 LOWEST: Final = 1_000
@@ -84,13 +84,13 @@ _HOW: Final = (
 )
 _LOOK_AGAIN_S: Final = 0.02
 _OTHER_ADDRESS: Final = "127.0.0.2"
-"""A second client's address. Without keys, a node tells clients apart by address, and keeps each one's order."""
+"""A second client's IP address. Without keys, a node tells clients apart by address, and serves each in order."""
 
 Step = Callable[[], Awaitable[object]]
 
 
 def held_contract(holders: int) -> Iterator[Command]:
-    """Yields commands with which `holders` accounts spend all on one RAIN, long or short. The last halts trading."""
+    """Yields commands that create the contract RAIN, give `holders` accounts one long or short each, and halt it."""
     half, one = Number(5, 1), Number(1, 0)
     yield AddAsset("USD", 2)
     yield AddInstrument("RAIN", 2, 0, Number(1, 2), one, quote_asset="USD", floor_price=Number(0, 0), cap_price=one)
@@ -102,7 +102,7 @@ def held_contract(holders: int) -> Iterator[Command]:
 
 
 async def measure_neighbours(bench: Bench) -> list[Measurement]:
-    """Measures each large step in turn, on one cluster."""
+    """Measures how each kind of large request delays small ones. All but the last run on one cluster."""
     async with spot_market(bench.folder / "neighbours", "ACME", _ACCOUNTS, has_fix=True) as cluster:
         venue = _Venue(bench, cluster)
         await venue.find_leader()
@@ -121,7 +121,7 @@ async def measure_neighbours(bench: Bench) -> list[Measurement]:
 
 
 async def measure_mass_events(bench: Bench) -> list[Measurement]:
-    """Only the clearing of a book and an uncross, `runs` times each."""
+    """Measures just two of the mass events, `runs` times each: clearing a book, and uncrossing an auction."""
     async with spot_market(bench.folder / "mass-events", "ACME", _ACCOUNTS) as cluster:
         venue, size = _Venue(bench, cluster), bench.resting_orders
         await venue.find_leader()
@@ -193,7 +193,7 @@ async def _abreast(step: Step) -> None:
 
 
 async def _refusals(venue: _Venue) -> None:
-    """Commands that change nothing. Each would reach all orders of the book, or of the account."""
+    """Measures commands that change nothing, but could make the engine scan all orders of a book or an account."""
     everything, top = 2 * venue.resting + FEW, LOWEST + 2 * venue.resting + FEW
 
     def too_dear(symbol: str, _: str) -> Command:
@@ -257,7 +257,7 @@ async def _batches(venue: _Venue) -> None:
 
 
 async def _cascades(venue: _Venue) -> None:
-    """One small order triggers many stops."""
+    """Measures small orders that trigger many stop orders."""
 
     def stop(symbol: str, account: str, side: Side, stop_price: int, price: int) -> Command:
         order = limit(next(venue.numbers), side, price, 1, account, symbol=symbol)
@@ -345,7 +345,7 @@ async def _endings(venue: _Venue) -> None:
 
 
 async def _payout(venue: _Venue, name: str) -> None:
-    """Measures a contract's payout. It keeps each history busy, so on two cores three nodes wait for each other."""
+    """Measures a contract's payout. It loads each node's history database, so three nodes compete for two cores."""
     holders = min(venue.resting, 100_000) // 2 * 2
     await fill(f"http://{venue.address}", held_contract(holders))
 
@@ -358,7 +358,7 @@ async def _payout(venue: _Venue, name: str) -> None:
 
 
 class _Venue:
-    """A cluster, and what was measured at it. `nodes` has the leader first."""
+    """Drives a cluster, and collects its measurements. `nodes` has the leader first."""
 
     def __init__(self, bench: Bench, cluster: LocalCluster) -> None:
         self.resting = bench.resting_orders
@@ -405,12 +405,12 @@ class _Venue:
         for command in commands:
             async with connected(self.address) as (reader, writer):
                 writer.write(http_request("POST", "/v1/commands?wait_s=60", [as_document(command)]))
-                await http_answer(reader)  # It may still be pending.
+                await http_answer(reader)  # The answer may only say "pending".
         while json.loads(await ask(self.address, "GET", f"/v1/book/{symbol}?depth=1"))["asks"]:
             await asyncio.sleep(_LOOK_AGAIN_S)
 
     async def cost_us(self, step: Step) -> float:
-        """The leader's processor time for each of REPEATS commands."""
+        """Runs a step of REPEATS commands, and returns the leader's CPU time per command."""
         before_s = cpu_seconds(self.leader.process_id)
         await step()
         return round(1e6 * (cpu_seconds(self.leader.process_id) - before_s) / REPEATS, 1)
@@ -449,9 +449,9 @@ class _Venue:
 async def _repeat(
     node: Node, ended: asyncio.Event, method: str, path: str, document: object = None
 ) -> list[tuple[float, float, bool]]:
-    """Returns each small request's latency, the node's processor time meanwhile, and whether it was refused.
+    """Repeats a small request until `ended`. Returns (latency, node's CPU time meanwhile, was refused) for each.
 
-    An HTTP library would take more processor time than the node, and that would count as waiting.
+    It uses a raw socket, because an HTTP library's own CPU time would count as latency.
     """
     found = []
     async with connected(node.address) as (reader, writer):

@@ -83,7 +83,7 @@ def _order(account: str, side: str, cents: int) -> dict[str, object]:
 
 
 def _flow(account: str) -> Iterator[dict[str, object]]:
-    """Orders near 100, of which some trade. Nearly half of the commands are cancels."""
+    """Yields an account's endless commands: orders near the price 100, some of which trade, and 45 % cancels."""
     chance = Random(account)  # noqa: S311
     live: list[object] = []
     while True:

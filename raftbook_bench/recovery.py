@@ -37,13 +37,13 @@ from raftbook_bench.kit.processes import DEADLINE_S, cpu_seconds, fill, leader_o
 CLIENTS: Final = 6
 BATCH: Final = 10
 PATIENCE_S: Final = 15.0
-"""A command without a definite answer by then has failed."""
+"""A command counts as failed if it has no definite answer after this time."""
 COUNTED_AS: Final = {"definite": "answered", "refused": "refused", "unknown": "in doubt"}
 SNAPSHOT_S: Final = 1_800.0
 
 
 class Batch(NamedTuple):
-    """The times of a batch, in seconds: its first sending, its last sending, and its answer."""
+    """When a batch was first sent, last sent and answered, in seconds."""
 
     began_at: float
     sent_at: float
@@ -53,7 +53,7 @@ class Batch(NamedTuple):
 class Clients:
     """Clients that trade at all nodes in turn, and repeat a batch until each of its commands has a definite answer.
 
-    `commands` counts those that were answered or failed, that a node refused, and that are in doubt (sent, no answer).
+    `commands` counts commands by outcome: "answered", "failed", "refused", or "in doubt" (sent, but not answered).
     """
 
     def __init__(self, cluster: LocalCluster, node_ids: Sequence[str], ledger: Ledger) -> None:
@@ -99,7 +99,7 @@ class Clients:
 
 
 class Recovery:
-    """The steps on one cluster, in order. Each returns its figures, and its docstring is shown as its description."""
+    """The recovery benchmarks, run in order on one cluster. Each returns figures; its docstring is its description."""
 
     def __init__(self, bench: Bench, cluster: LocalCluster) -> None:
         self._bench, self._cluster, self._ledger = bench, cluster, Ledger()
@@ -109,7 +109,7 @@ class Recovery:
         return Clients(self._cluster, [one for one in self._cluster.node_ids if one != self._absent], self._ledger)
 
     async def failover_under_load(self) -> dict[str, float]:
-        """SIGKILL to the leader while 6 clients trade at all nodes. Time until the first answer to orders sent later"""
+        """The leader gets SIGKILL while 6 clients trade at all nodes. Time until a newly sent order is answered"""
         clients, times_s = self._clients(), []
         async with clients.trading():
             for _ in range(self._bench.repetitions):
@@ -132,7 +132,7 @@ class Recovery:
         }
 
     async def rolling_restart(self) -> dict[str, float]:
-        """SIGTERM to every node in turn, which then starts again, under the same load. The logs confirm all answers"""
+        """Each node in turn gets SIGTERM and restarts while 6 clients trade. Answers are checked against the logs"""
         clients, absences_s, gaps_s = self._clients(), [], []
         async with clients.trading():
             for node_id in self._cluster.node_ids * math.ceil(self._bench.repetitions / 5):
@@ -164,7 +164,7 @@ class Recovery:
         return await self._fail_over(self._cluster.kill, self._cluster.start)
 
     async def leader_hangs(self) -> dict[str, float]:
-        """The same with SIGSTOP, after which connections stay open, as those of a machine without power"""
+        """An idle leader gets SIGSTOP, so connections stay open as in a power loss. Time until an order is executed"""
         return await self._fail_over(self._cluster.pause, self._cluster.resume)
 
     async def _fail_over(self, strike: Callable[[str], None], bring_back: Callable[[str], None]) -> dict[str, float]:
@@ -216,14 +216,14 @@ class Recovery:
         }
 
     async def restart(self) -> dict[str, float]:
-        """All nodes start with this log, without a snapshot. Time until all have applied it and are ready"""
+        """All nodes restart from a long log, without a snapshot. Time until all have applied it and are ready"""
         began_at = time.perf_counter()
         self._cluster.start()
         await leader_of(self._cluster)
         return {"ready_ms": milliseconds(time.perf_counter() - began_at)}
 
     async def snapshot(self) -> dict[str, float]:
-        """Two nodes write a snapshot of many resting orders while clients trade. Their logs tell the stalls"""
+        """Two nodes write a snapshot of many resting orders while clients trade. They log their own stalls"""
         await self._leave_behind(resting_orders())
         leader = await self._cluster.wait_for_leader(deadline_s=DEADLINE_S)
         others = [node_id for node_id in self._cluster.node_ids if node_id != self._absent]
@@ -247,7 +247,7 @@ class Recovery:
         }
 
     async def catching_up_by_snapshot(self) -> dict[str, float]:
-        """As from the log, but by a snapshot from the leader, which has deleted the log that the node needs"""
+        """A node catches up from the leader's snapshot, since the log it needs is deleted. Time until it is ready"""
         before = sum(len(self._logged(node_id, "peer_disconnected")) for node_id in self._cluster.node_ids)
         figures = await self._come_back()
         after = sum(len(self._logged(node_id, "peer_disconnected")) for node_id in self._cluster.node_ids)
@@ -281,7 +281,7 @@ class Recovery:
         await fill(self._cluster.url(leader), islice(commands, self._bench.backlog))
 
     async def _come_back(self) -> dict[str, float]:
-        """Clients trade at the other nodes for a while, and go on until the absent node is ready."""
+        """Restarts the stopped follower while clients trade at the other nodes, and measures its catching up."""
         clients, absent = self._clients(), self._absent
         async with clients.trading():
             await clients.wait_for(10 * CLIENTS)

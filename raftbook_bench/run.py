@@ -45,7 +45,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
 
 
 def measure(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]) -> list[Measurement]:
-    """Runs the selected benchmarks. The engine's run outside the event loop, so that a signal ends them at once."""
+    """Runs the selected benchmarks. Engine benchmarks run outside the event loop, so a signal ends them at once."""
     measured: list[Measurement] = []
     if "engine" in subjects:
         measured += medians([measure_engine(bench) for _ in range(bench.runs)])

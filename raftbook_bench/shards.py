@@ -1,7 +1,7 @@
-"""One shard and two with the same load, sent to their leaders and through a gateway: what an order costs on each node.
+"""Compares the CPU cost per order of one shard and of two, with and without a gateway.
 
-The first shard has both symbols and the second has one of them, so the same orders are a load for one shard or for two.
-What counts is processor time, which is the same on a machine that is too small for six nodes.
+The first shard has both symbols and the second has one of them, so the same orders can load one shard or two.
+It measures CPU time and not throughput, so the result holds on a machine that is too small for six nodes.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from raftbook_bench.kit.processes import DEADLINE_S, Node, nodes_of, started, th
 
 SYMBOLS: Final = ("BENCH0", "BENCH1")
 LOAD: Final = Load("websocket", connections=2, rate=1_000, is_resting=True)
-"""A load that two cores can carry, with six nodes and a gateway."""
+"""The load for all setups. It is light enough for two cores that run six nodes and a gateway."""
 
 
 class Way(NamedTuple):
@@ -85,7 +85,7 @@ def _figures(way: Way, result: Result) -> dict[str, float]:
 
 @contextlib.asynccontextmanager
 async def _gateway(folder: Path, shards: Sequence[Sequence[Node]]) -> AsyncIterator[Node]:
-    """`raftbook gateway start` for one shard with both symbols, or for two with one each."""
+    """Runs a gateway for one shard with both symbols, or for two with one each."""
     symbols = [SYMBOLS] if len(shards) == 1 else [SYMBOLS[:1], SYMBOLS[1:]]
     lines = ["[gateway]", f'name = "bench-{len(shards)}"']
     for number, (leader, *_) in enumerate(shards):

@@ -50,7 +50,7 @@ async def connected(address: str, greeting: bytes = b"", source: str | None = No
 
 
 async def _beginning(reader: asyncio.StreamReader, size_bytes: int) -> bytes:
-    """Reads `size_bytes` bytes, and returns only their beginning."""
+    """Reads `size_bytes` bytes, and returns at most the first _KEPT_BYTES of them."""
     first = await reader.readexactly(min(size_bytes, _KEPT_BYTES))
     for left in range(size_bytes - len(first), 0, -_KEPT_BYTES):
         await reader.readexactly(min(left, _KEPT_BYTES))
@@ -117,7 +117,7 @@ async def listening(address: str, channels: Sequence[Mapping[str, object]]) -> A
 
 
 async def ask_binance(address: str, account: str, method: str, **parameters: object) -> None:
-    """Sends one request to Binance's WebSocket API. Without required keys, the account is the key."""
+    """Sends one request to Binance's WebSocket API. Keys are not enforced, so the account name is the API key."""
     signed = {"apiKey": account, "timestamp": time.time_ns() // 10**6, "recvWindow": 60_000, "signature": "anything"}
     async with connected(address, BinanceWebSocket.greeting) as streams:
         streams[1].write(client_frame({"id": 1, "method": method, "params": {**parameters, **signed}}))
@@ -125,7 +125,7 @@ async def ask_binance(address: str, account: str, method: str, **parameters: obj
 
 
 async def ask_fix(address: str, sender: str, target: str, kind: str, fields: str, expected: str) -> None:
-    """Logs on, and sends one message. `|` ends each of its `fields`. The answers must contain `expected`."""
+    """Logs on over FIX, and sends one message. In `fields`, `|` stands for SOH. The answers must contain `expected`."""
     messages = [("A", "98=0|108=3600|141=Y|"), (kind, fields), ("1", "112=end|")]
     async with connected(address) as (reader, writer):
         for number, (its_kind, body) in enumerate(messages, 1):
@@ -139,7 +139,7 @@ async def ask_fix(address: str, sender: str, target: str, kind: str, fields: str
 
 
 async def fill_quickly(address: str, commands: Iterable[Command]) -> None:
-    """Submits the commands over binary order entry, and expects their acceptance. They may overtake each other."""
+    """Submits the commands over binary order entry, and expects their acceptance. Their order is not kept."""
     requests = (encode_request(at, MAX_WAIT_MS, encode_command(one)) for at, one in zip(count(), commands))
     await asyncio.gather(*(_fill(address, requests) for _ in range(FILLING_CONNECTIONS)))
 

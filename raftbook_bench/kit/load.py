@@ -1,11 +1,11 @@
 """The load generator.
 
-In a closed loop, a number of requests is open, and each answer triggers the next one. In an open loop (`rate`), orders
-are sent on schedule, and the time of each one counts from when it was due. So a node that stops for a while is charged
-for all orders that were due meanwhile ("coordinated omission").
+In a closed loop, a fixed number of requests is outstanding, and each answer triggers the next. In an open loop
+(`rate`), orders are sent on schedule, and latency counts from when each was due. So a node that stalls is charged for
+all orders that were due meanwhile, which avoids "coordinated omission".
 
-General clients need more processor time for a request than a node does for an order. So all requests are made before
-the measurement, and of each answer only as much is read as the result needs.
+Ordinary clients use more CPU per request than a node does per order. So all requests are encoded before the
+measurement, and answers are parsed only as far as needed.
 """
 
 from __future__ import annotations
@@ -64,8 +64,8 @@ METRICS: Final = re.compile(r"^raftbook_((?:log_sync_seconds|entry_submissions)_
 class Load(NamedTuple):
     """A load: either `outstanding` open requests of `batch` orders each, or `rate` orders a second.
 
-    Resting orders never trade. With `is_binance`, orders are sent as Binance's clients do. These have no replaces.
-    With `is_binary`, a WebSocket has binary order entry, and takes batches too. Each connection has
+    With `is_resting`, the orders never trade. With `is_binance`, they use Binance's API, which needs `has_replaces`
+    off. With `is_binary`, a WebSocket uses binary order entry, which also takes batches. Each connection has
     `accounts_each` accounts.
     """
 
@@ -84,10 +84,10 @@ class Load(NamedTuple):
 
 @dataclass
 class Result:
-    """The result of a load. `busy` counts what the node did not take. `usage` has each node's resource usage.
+    """The result of a load. `busy` counts the requests that a busy node turned away. `usage` is per node.
 
-    `reported_at` has the time (ns since the epoch) of the first report of each log entry, in an open loop.
-    `finishing_s` is the part of a round's `elapsed_s` that came after its last answer.
+    `reported_at` maps a log index to the time (ns since the epoch) of its first report, in an open loop only.
+    `finishing_s` is the part of `elapsed_s` after the last answer, in which the nodes finished background work.
     """
 
     commands: int = 0
@@ -102,14 +102,14 @@ class Result:
 
 
 async def run_load(bench: Bench, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node] = ()) -> Result:
-    """Sends orders from another process. It spreads connections over the `targets`: addresses, each with a symbol."""
+    """Sends a load from another process, and measures it. Connections are spread over `targets`: (address, symbol)."""
     return await in_process(Generator(load, targets, nodes).run, bench.seconds, bench.warm_up_s)
 
 
 async def run_round(seconds: float, load: Load, targets: Sequence[tuple[str, str]], nodes: Sequence[Node]) -> Result:
-    """As `run_load`, for one side of a comparison. It measures from the first order until the nodes are at rest.
+    """Runs one round of a comparison: sends the load, and measures from the first order until the nodes are idle.
 
-    So a round pays for all its work, and none of that runs in the other side's round.
+    So a round pays for all its background work, and none of it spills into the other system's round.
     """
     return await in_process(Generator(load, targets, nodes).run_round, seconds)
 
@@ -176,9 +176,9 @@ class Connection(asyncio.Protocol):
             self.generator.answered(self, answers)
 
     def answers(self) -> Iterator[tuple[int, int | None]]:
-        """Takes all whole answers from `rest`.
+        """Parses and removes all complete answers from the receive buffer `rest`.
 
-        Yields the request's number, and how many of its commands the exchange refused; None if the node was busy.
+        Yields (request number, how many of its commands were rejected). The count is None if the node was busy.
         """
         raise NotImplementedError
 
@@ -212,7 +212,7 @@ class WebSocket(Connection):
 
 
 class _Answer(msgspec.Struct, array_like=True, gc=False):
-    """The first fields of every binary answer. An instrument's message has its symbol in place of the id."""
+    """The first fields of every binary answer. In an INSTRUMENT message, `request_id` holds the symbol."""
 
     kind: int
     request_id: int | str | None
@@ -220,7 +220,7 @@ class _Answer(msgspec.Struct, array_like=True, gc=False):
 
 
 class BinaryWebSocket(Connection):
-    """Orders or batches in binary. Single orders that are due at the same time share a message.
+    """Sends orders or batches in binary. Single orders that are due at the same time share a message.
 
     The commands of batch n have the ids from n * `batch` on.
     """
@@ -248,7 +248,7 @@ class BinaryWebSocket(Connection):
                     raise BenchmarkFailedError(f"a node answered {kind}, {msgspec.msgpack.decode(answer.problem)}")
 
     def _message(self) -> bytearray | None:
-        """The next binary message. The answer to the handshake stays in `rest` until a frame follows it."""
+        """Returns the next binary message, or None. The HTTP handshake stays in `rest` until a frame follows it."""
         rest = self.rest
         if rest.startswith(b"HTTP"):
             if b"\r\n\r\n" not in rest[:-1]:
@@ -283,7 +283,7 @@ class Fix(Connection):
     """A FIX trading session. Answers come in the order of the requests, with fill reports between them."""
 
     answer = re.compile(rb"\x01(?:35=([^8A])|41=[^\x01]*\x0117=[^\x01]*\x01150=.|150=([08I]))\x01")
-    """Any message but a Logon and an ExecutionReport; the report of a cancel or replace; that of a new order."""
+    """Matches a report of a new order, cancel or replace, or any message other than Logon and ExecutionReport."""
 
     def __init__(self, generator: Generator, requests: Iterator[tuple[int, bytes]], account: str) -> None:
         super().__init__(generator, requests)
@@ -319,7 +319,7 @@ class Http(Connection):
         if head is None or len(self.rest) < head.end() + int(head[2]):
             return
         code = bytes(self.rest[head.end() : head.end() + 20]).removeprefix(b'{"code":').partition(b",")[0]
-        if not (head[1] in (b"200", b"409") or code in BINANCE_REFUSALS):  # With a pending report, it is 202.
+        if not (head[1] in (b"200", b"409") or code in BINANCE_REFUSALS):  # 202 means a pending report.
             raise BenchmarkFailedError(f"a node answered {bytes(self.rest[:600])!r}")
         refused = self.rest.count(b'{"status":"rejected"') if head[1] == b"200" else 1
         self.rest.clear()
@@ -327,7 +327,7 @@ class Http(Connection):
 
 
 _HEAD: Final = Struct(">BHBBI")
-"""Of an HTTP/2 frame (RFC 9113): length in 8 and 16 bits, type, flags, stream."""
+"""The header of an HTTP/2 frame (RFC 9113): length (as 8 plus 16 bits), type, flags, stream id."""
 _DATA, _HEADERS, _SETTINGS, _PING, _WINDOW_UPDATE = 0, 1, 4, 6, 8
 _END_STREAM, _END_HEADERS, _ACK = 1, 4, 1
 _LARGEST_WINDOW: Final = (1 << 31) - 1
@@ -338,9 +338,9 @@ def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 
 
 class Grpc(Connection):
-    """Puts to etcd, each an HTTP/2 stream, whose number is that of the request.
+    """Sends puts to etcd over gRPC. Each put is an HTTP/2 stream, and the stream id is its request number.
 
-    Flow control needs no more than the greeting: few bytes are open, and the server may send 2 GB.
+    Flow control is set up once, in `greeting`: we have few bytes in flight, and the server may send 2 GB.
     """
 
     greeting = (
@@ -371,7 +371,7 @@ class Grpc(Connection):
 
 
 def client_frame(message: Mapping[str, object]) -> bytes:
-    """A WebSocket frame with text."""
+    """Encodes a message as JSON in a WebSocket text frame."""
     return _client_frame(_TEXT, msgspec.json.encode(message))
 
 
@@ -400,7 +400,7 @@ def _single_request(command: Command) -> bytes:
 
 
 def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | CancelOrder) -> bytes:
-    """Encodes a command for Binance's API. Without required keys, the account is the key, and any signature works."""
+    """Encodes a command for Binance's API. Keys are not enforced: the account name is the key, with any signature."""
     document = as_document(command)
     if isinstance(command, CancelOrder):
         http, method, parameters = "DELETE", "order.cancel", {"origClientOrderId": document["client_order_id"]}
@@ -463,7 +463,7 @@ def _requests(load: Load, commands: Sequence[Command], symbol: str = "") -> Iter
 
 
 def _puts(commands: Sequence[Command]) -> Iterator[tuple[int, bytes]]:
-    """Endless etcd puts (`etcdserverpb.PutRequest`), whose values are the commands as raftbook logs them."""
+    """Yields endless etcd puts (`etcdserverpb.PutRequest`), whose values are the commands as raftbook logs them."""
     headers = b"\x83\x86\x04\x14/etcdserverpb.KV/Put\x01\x04etcd\x0f\x10\x10application/grpc\0\x02te\x08trailers"
     messages = []
     for command in commands:
@@ -580,7 +580,7 @@ class Generator:
             await asyncio.sleep(0.001)
 
     def answered(self, connection: Connection, answers: list[tuple[float, int | None]]) -> None:
-        """Records answers. A latency counts if its answer (closed loop) or due time (open loop) is in the period."""
+        """Records answers. A latency counts if the answer (open loop: the due time) falls in the measured period."""
         now, load, result = time.perf_counter(), self.load, self._result
         taken = [(sent_at, refused) for sent_at, refused in answers if refused is not None]
         if self._from <= now < self._until:
@@ -597,7 +597,7 @@ class Generator:
             self._result.reported_at.setdefault(log_index, time.time_ns())
 
     async def _pass(self, seconds: float) -> None:
-        """Sleeps, and raises a connection's failure. When the load is ending, it returns once all is answered."""
+        """Sleeps, but raises as soon as a connection fails. While the load ends, returns once all is answered."""
         until = time.perf_counter() + seconds
         while (left_s := until - time.perf_counter()) > 0:
             await asyncio.sleep(min(left_s, 0.02))
@@ -617,7 +617,7 @@ class Generator:
 
 
 def usage_of(node: Node) -> dict[str, float]:
-    """Returns a node's resource usage so far. The names of log segments begin with `log-`."""
+    """Returns a node's resource usage so far. Keys that begin with `log-` give the bytes used in each log segment."""
     usage = {"cpu_s": cpu_seconds(node.process_id), "at_s": time.perf_counter()}
     if node.log_folder:
         usage["history_cpu_s"] = history_cpu_seconds(node.process_id)
@@ -626,7 +626,7 @@ def usage_of(node: Node) -> dict[str, float]:
             metrics = connection.getresponse().read().decode()
         usage |= {name: float(value) for name, value in METRICS.findall(metrics)}
         for segment in node.log_folder.glob("log-*"):
-            # A snapshot may just have replaced it.
+            # The node may have just deleted this segment after a snapshot.
             with contextlib.suppress(FileNotFoundError), segment.open("rb") as file:
                 usage[segment.name] = where_zeros_begin(file.fileno(), segment.stat().st_size)
     return usage

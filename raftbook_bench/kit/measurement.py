@@ -25,7 +25,7 @@ _SYNCS: Final = 50
 
 
 class BenchmarkFailedError(RaftbookError):
-    """A figure could not be measured."""
+    """Raised when a figure cannot be measured."""
 
     code = "benchmark_failed"
 
@@ -33,10 +33,10 @@ class BenchmarkFailedError(RaftbookError):
 class Bench(NamedTuple):
     """The options of one `raftbook bench` run: its sizes, the nodes' folder, and a callback for progress.
 
-    `backlog` is the number of commands that a node has missed, and of orders in a snapshot. Attacks take part of their
-    full size (`attack_share`), and the book that doubles grows to `largest_book` orders. The history has so many
-    `trades`, and is copied into `database`, or into a file. If `observers` is not 0, a cluster has so many under all
-    its loads. In a comparison, each side gets the load in so many `rounds`. The old venue has traded for `days`.
+    `backlog`: the commands that a stopped node misses, and the orders in a snapshot. `attack_share`: the fraction of
+    their full size at which worst-case workloads run. `largest_book`: the final size of a growing book. `trades`: the
+    size of the history database. `database`: the PostgreSQL URL to copy it to (None for SQLite). `observers`: if not 0,
+    the observers under every load. `rounds`: the rounds per side of a comparison. `days`: the aged venue's age.
     """
 
     folder: Path
@@ -92,11 +92,11 @@ QUICK: Final = {
 
 
 class Measurement(NamedTuple):
-    """Figures, whose names end in their units, and `how` they were measured.
+    """One result: its `figures` (named with their units), and a description of `how` they were measured.
 
     Measurements of one `group` are shown together, each under its `kind`. After several runs the figures are medians,
-    and `spread` has the lowest and the highest value of each. `ratios` names each figure that is the quotient of two
-    others, and those two.
+    and `spread` maps each name to (lowest, highest). `ratios` maps the name of each quotient to the names of its
+    (numerator, denominator).
     """
 
     name: str
@@ -135,12 +135,12 @@ def _median(alike: Sequence[Measurement]) -> Measurement:
 def over_rounds(
     name: str, how: str, rounds: Sequence[Mapping[str, float]], ratios: Mapping[str, tuple[str, str]] = _NO_RATIOS
 ) -> Measurement:
-    """The median and the range of each figure. A ratio is the quotient of two medians."""
+    """Merges rounds into one Measurement with each figure's median and range. Ratios are computed from the medians."""
     return _median([Measurement(name, how, with_ratios(one, ratios), ratios=ratios) for one in rounds])
 
 
 def with_ratios(figures: Mapping[str, float], ratios: Mapping[str, tuple[str, str]]) -> dict[str, float]:
-    """Adds the ratios. It divides the figures as tables round them, so that a reader can check the result."""
+    """Returns the figures plus their ratios. Operands are first rounded as printed, so that a reader can check them."""
     found = dict(figures)
     for name, (ours, theirs) in ratios.items():
         found[ours], found[theirs] = three_digits(found[ours]), three_digits(found[theirs])
@@ -170,7 +170,7 @@ def percentiles(times_s: Sequence[float], prefix: str = "") -> dict[str, float]:
 
 
 def encoded_histogram(times_s: Sequence[float]) -> str:
-    """Microseconds, in the format of all HdrHistogram tools."""
+    """Encodes the times, in microseconds, in HdrHistogram's standard base64 format."""
     try:
         from hdrh.histogram import HdrHistogram
     except ImportError as error:
@@ -202,7 +202,7 @@ def describe_machine(folder: Path) -> dict[str, Any]:
 
 
 BATCH: Final = 100
-"""Commands in an entry."""
+"""The number of commands per log entry."""
 SEED: Final = 1
 SYMBOL: Final = "ACME"
 ACCOUNTS: Final = tuple(f"account-{number}" for number in range(4))
@@ -211,7 +211,7 @@ LEVELS: Final = 500
 
 
 def limit(number: int, side: Side, price: int, quantity: int = 1, account: str = "maker", **changes: Any) -> NewOrder:
-    """An order with the client order id `order-NUMBER`."""
+    """Returns a limit order with the client order id `order-NUMBER`."""
     name, gtc = f"order-{number}", TimeInForce.GTC
     order = NewOrder(SYMBOL, account, name, side, OrderType.LIMIT, gtc, Number(price, 0), Number(quantity, 0))
     return order._replace(**changes) if changes else order

@@ -72,7 +72,7 @@ def cpu_seconds(process_id: int) -> float:
 
 
 def history_cpu_seconds(node_process_id: int) -> float:
-    """Processor time of a node's history, which is its oldest child. Later ones write snapshots."""
+    """Returns the CPU time of a node's history database process: its oldest child. Later children write snapshots."""
     children = _children(node_process_id)
     return cpu_seconds(children[0]) if children else 0.0
 
@@ -88,7 +88,7 @@ def memory_bytes(process_id: int, field: str = "VmRSS") -> int:
 
 
 def three_nodes(folder: Path, *symbols: str, **limits: int) -> AbstractAsyncContextManager[LocalCluster]:
-    """A cluster with fsync. At the end, all nodes must have the same state."""
+    """Runs a three-node cluster with fsync. On exit, checks that all nodes have the same state."""
     instruments = [ACME._replace(symbol=symbol) for symbol in symbols or ("ACME",)]
     return _running(LocalCluster(folder, name="bench", instruments=instruments, limits=LimitsConfig(**limits)))
 
@@ -100,7 +100,7 @@ def one_node(folder: Path) -> AbstractAsyncContextManager[LocalCluster]:
 def spot_market(
     folder: Path, symbol: str, accounts: Sequence[str], *, has_fix: bool = False
 ) -> AbstractAsyncContextManager[LocalCluster]:
-    """As `three_nodes`, with money for `accounts`. Binance's clients can trade there."""
+    """Runs a three-node cluster with one spot instrument, funded `accounts`, and the Binance API enabled."""
     cluster = LocalCluster(
         folder,
         name="bench",
@@ -117,7 +117,7 @@ def spot_market(
 
 
 def fix_market(folder: Path, *symbols: str) -> AbstractAsyncContextManager[LocalCluster]:
-    """As `three_nodes`. FIX clients can trade there."""
+    """Runs a three-node cluster with these symbols, and the FIX acceptor enabled."""
     cluster = LocalCluster(folder, name="bench", instruments=[ACME._replace(symbol=symbol) for symbol in symbols])
     nodes, replace = cluster.config.nodes, msgspec.structs.replace
     ports = free_ports(len(nodes), besides={address.port for node in nodes for address in (node.peer, node.api)})
@@ -136,7 +136,7 @@ async def _running(cluster: LocalCluster) -> AsyncIterator[LocalCluster]:
 
 
 class Node(NamedTuple):
-    """A process under load. A raftbook node also has figures of its log."""
+    """A process under load. `log_folder` is set only for a raftbook node, and enables the figures about its log."""
 
     process_id: int
     address: str = ""
@@ -145,7 +145,7 @@ class Node(NamedTuple):
 
 
 async def nodes_of(cluster: LocalCluster) -> list[Node]:
-    """All nodes, the leader first."""
+    """Waits for a leader, and returns all nodes, the leader first."""
     leader = await leader_of(cluster)
     return [
         Node(cluster.process_id(node.id), node.api_address, cluster.data_folder(node.id), node.fix_address or "")
@@ -154,9 +154,9 @@ async def nodes_of(cluster: LocalCluster) -> list[Node]:
 
 
 async def until_at_rest(nodes: Sequence[Node]) -> float:
-    """Waits until the nodes, their histories and their snapshots have no work left. Returns when that work ended.
+    """Waits until the nodes and their child processes are idle. Returns the `perf_counter` time when work ended.
 
-    Histories and snapshots have a low priority, so they fall behind under load. The time is that of `perf_counter`.
+    The children (history database, snapshot writer) have a low priority, so they fall behind under load.
     """
     try:
         async with asyncio.timeout(5 * DEADLINE_S):
@@ -176,7 +176,7 @@ async def until_at_rest(nodes: Sequence[Node]) -> float:
 
 
 async def _until_in_history(node: Node) -> None:
-    """Waits until the node's history has the whole log. A query is answered only once the history has caught up."""
+    """Waits until the node's history database has caught up with the log. Only then does it answer this query."""
     while True:
         reader, writer = await asyncio.open_connection(*node.address.rsplit(":", 1))
         with contextlib.closing(writer):
@@ -190,10 +190,10 @@ async def _until_in_history(node: Node) -> None:
 
 
 def _activity(nodes: Sequence[Node]) -> tuple[dict[int, float], set[int]]:
-    """The processor time of the nodes and their children, and the children that run or wait for a core or the disk."""
+    """Returns ({pid: CPU seconds} for the nodes and their children, pids of the children that are not sleeping)."""
     used_s, working = {node.process_id: cpu_seconds(node.process_id) for node in nodes}, set()
     for child in (child for node in nodes for child in _children(node.process_id)):
-        with contextlib.suppress(OSError):  # It has just ended.
+        with contextlib.suppress(OSError):  # The child has just exited.
             used_s[child] = cpu_seconds(child)
             if Path(f"/proc/{child}/stat").read_text().rpartition(") ")[2][0] in "RD":
                 working.add(child)
@@ -201,13 +201,13 @@ def _activity(nodes: Sequence[Node]) -> tuple[dict[int, float], set[int]]:
 
 
 async def fill(url: str, commands: Iterable[Command]) -> str:
-    """Submits the commands at a node, and waits for their execution. Returns the origin of their submissions."""
+    """Submits the commands at a node, and waits for their execution. Returns the `origin` of the last report."""
     async with RaftbookClient(url) as client:
         return [str(report["origin"]) async for _, report in client.pipeline(commands)][-1]
 
 
 async def leader_of(cluster: LocalCluster) -> str:
-    """The leader, once all nodes are ready and follow the same one."""
+    """Waits until all nodes are ready and agree on the leader, and returns its id."""
 
     def found(statuses: dict[str, dict[str, Any] | None]) -> str | None:
         leaders = {status["leader"] if status and status["ready"] else None for status in statuses.values()}

@@ -1,6 +1,6 @@
-"""A node of the original PySyncObj, to compare with. Its leader also makes the load.
+"""A node of the original PySyncObj, for comparison. The leader also generates the load.
 
-This module imports nothing of raftbook, whose `replication.syncobj` changes PySyncObj for a whole process.
+This module must not import raftbook, whose `replication.syncobj` patches PySyncObj for a whole process.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class StockNode(SyncObj):  # type: ignore[misc]
 
 
 async def run_node(own: str, plan: dict[str, Any]) -> dict[str, Any]:
-    """Returns what `Result` in kit/load.py holds, if this node leads. The others go on until they are ended."""
+    """Runs a node. The leader measures, and returns the fields of a `Result` (kit/load.py). Followers run forever."""
     assert "raftbook.cluster.replication.syncobj" not in sys.modules, "it changes PySyncObj"
     logging.disable()
     never = 1 << 40
