@@ -500,6 +500,8 @@ def main() -> int:
         "-qq",
         "-m",
         "quick or wide",
+        "-k",
+        "not exercise_every_data_structure_rebuild",  # It traces line numbers, which `Function.replace` changes.
         "--capture=sys",
         "--tb=line",
         "--timeout=0",
