@@ -80,8 +80,8 @@ class Venue:
             assert report.execution.accepted
 
 
-def config_with_keys(**limits):
-    return msgspec.structs.replace(make_config(**limits), security=SecurityConfig(require_keys=True))
+def config_with_keys(*api_addresses, **limits):
+    return msgspec.structs.replace(make_config(*api_addresses, **limits), security=SecurityConfig(require_keys=True))
 
 
 async def venue_of(config, *, is_upgraded: bool = True) -> Venue:
