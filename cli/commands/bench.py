@@ -43,10 +43,10 @@ def bench(
         "--seconds", "How long each step takes. A comparison takes 5 rounds of at least 5 s. Default: 10.", metavar="N"
     ),
     repetitions: int | None = options.number(
-        "--repetitions", "How many failovers (default: 5), or runs of engine and cluster (default: 1)."
+        "--repetitions", "How often to repeat. Default: 5 for `failover`, 1 for `engine` and `cluster`."
     ),
     backlog: int | None = options.number(
-        "--backlog", "How many commands a node missed, or orders a snapshot has. Default: 100000.", least=1000
+        "--backlog", "With recovery: missed commands, or orders in a snapshot. Default: 100000.", least=1000
     ),
     quick: bool = options.flag("--quick", "Only check that it works: one second for each step."),
     against: list[str] | None = options.choice(
@@ -69,7 +69,7 @@ def bench(
         "--resting-orders", "With neighbours: how many resting orders a book has. Default: 100000.", least=1000
     ),
     interval_ms: int | None = options.number(
-        "--interval-ms", "With feed: combine the updates of each interval. Default: 0, then 100.", least=0
+        "--interval-ms", "With feed: combine the updates of each interval. Default: runs with 0 and 100.", least=0
     ),
     scenarios: list[str] | None = options.text(
         "--scenario", "WORDS", "With cluster: only scenarios with this in their name. Can be repeated."
@@ -78,7 +78,7 @@ def bench(
         "--rate", "With cluster: orders a second, sent on schedule. Can be repeated."
     ),
     observers: int | None = options.number(
-        "--observers", "With cluster: how many non-voting nodes. Default: 2, if orders enter there."
+        "--observers", "With cluster: how many non-voting nodes. Default: 2 in scenarios that use them."
     ),
     plot: Path | None = options.text(
         "--plot", "FILE", "With engine or cluster: draw the results into a .png or .svg file."

@@ -36,18 +36,18 @@ CLOSED_OUTPUT: Final = (errno.EPIPE, errno.EIO)
 def demo(
     seconds: float | None = options.duration(
         "--seconds",
-        "How long to trade, at least until two failovers are done. Default: 20, with --data until it ends.",
+        "How long to trade, at least until two failovers are done. Default: 20, or the whole file of --data.",
         metavar="N",
     ),
     keep: bool = options.flag("--keep", "Keep the market open until Ctrl-C, so that you can trade in it."),
     kill_leader_every_s: float | None = options.duration(
-        "--kill-leader-every", "Kill the leader every S seconds. Default: 6, with --keep never."
+        "--kill-leader-every", "Kill the leader every S seconds. Default: 6, or never with --keep."
     ),
     no_browser: bool = options.flag("--no-browser", "Has no effect; no browser is opened."),
     data: str | None = options.text("--data", "FILE", "Replay recorded order flow, such as AMZN_flow_5.csv.gz."),
     seed: int = options.number("--seed", "Seed of the generated orders.", least=0, default=1),
     rate: int | None = options.number(
-        "--rate", "The highest number of commands per second. Default: 3000, with --keep 100."
+        "--rate", "The highest number of commands per second. Default: 3000, or 100 with --keep."
     ),
     output: options.Output = None,
 ) -> None:

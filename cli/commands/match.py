@@ -34,7 +34,7 @@ def match(
     book: bool = options.flag("--book", "Print the book of each instrument at the end."),
     strict: bool = options.flag("--strict", "Exit with 1 if a line cannot be read."),
     sheet: str | None = options.text("--sheet", "NAME", "The sheet to read, if the input is a workbook."),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Names a column, such as price=Bid or skip=3."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column: price=Bid, skip=3."),
     output: options.Output = None,
 ) -> None:
     """Runs commands from a file or standard input through the matching engine and prints the events.

@@ -53,7 +53,7 @@ class Market(NamedTuple):
     prices: list[str] | None = options.text(
         "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
     )
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "A column of --prices, such as price=Bid.")
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a --prices column: price=Bid.")
     speed: float = options.text(
         "--speed", "N", "Market seconds per real second. Default: 1.", default=1.0, parser=_speed
     )

@@ -19,7 +19,7 @@ from raftbook.errors import ProblemError
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
-Yes = Annotated[bool, typer.Option("--yes", help="Do not ask first. Without a terminal, nothing is asked.")]
+Yes = Annotated[bool, typer.Option("--yes", help="Skip the confirmation. It is never asked without a terminal.")]
 
 
 def will_ask(yes: bool) -> bool:

@@ -354,7 +354,7 @@ Ended = Annotated[
     typer.Option(
         "--ended",
         metavar="N",
-        help="Of the ended markets without positions, show only the last N.",
+        help="Show at most N ended markets in which nobody has a position, the newest.",
         parser=whole_number(0, MAX_ENDED),
     ),
 ]
@@ -386,7 +386,7 @@ class Read(NamedTuple):
         choice(
             "--consistency",
             ["local", "linearizable"],
-            "local: what this node has applied (default). linearizable: includes everything confirmed so far.",
+            "local (default) may lag behind. linearizable includes every command confirmed so far.",
             default=...,
         ),
     ] = None

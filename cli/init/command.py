@@ -36,7 +36,7 @@ node as init says. Then, in its folder, add n2, and n3 in the same way:
 @app.command()
 def init(
     *,
-    folder: str = typer.Argument(metavar="FOLDER", help="The folder for the venue's files. It may exist."),
+    folder: str = typer.Argument(metavar="FOLDER", help="A new or existing folder for the venue's files."),
     source: str = options.text(
         "--from", "CONFIG", "Take the markets of this built-in configuration, such as prediction.", default="single"
     ),

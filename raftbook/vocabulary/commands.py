@@ -89,9 +89,9 @@ from raftbook.vocabulary.types import (
 
 _PRICE: Final = Amount("The limit price, a multiple of the tick size.", "100.25", is_price=True)
 _STOP_PRICE: Final = Amount("A trade at or through this price triggers the stop.", "99.50", is_price=True)
-_FLOOR_PRICE: Final = Amount("Makes a contract: the lowest price at which it can be settled.", "0", lowest=ANY_NUMBER)
+_FLOOR_PRICE: Final = Amount("For a cash-settled contract: its lowest settlement price.", "0", lowest=ANY_NUMBER)
 _CAP_PRICE: Final = Amount("The highest price at which a contract can be settled.", "1", lowest=ANY_NUMBER)
-_FEE: Final = "In percent of a trade's value; for contracts, of the smaller side's collateral. Default: 0."
+_FEE: Final = "The fee in percent of a trade's value, or for contracts of the smaller stake. Default: 0."
 _MAKER_FEE: Final = Amount(
     f"{_FEE} A negative fee is a rebate.",
     "0.05",
@@ -124,9 +124,10 @@ _TRAILING_PERCENT: Final = Amount(
     "1.5",
     unit="percent as a decimal number",
 )
-_PROCEEDS: Final = Amount("Instead of a quantity: how much to sell for, before the fee.", "100.00")
+_PROCEEDS: Final = Amount("The money to raise by selling, before the fee, instead of a quantity.", "100.00")
+_PEG: Final = "Take the price from the best order on this side of the book, at entry. A given price is the limit."
 _IF_REACHED: Final = Added(4, "What to do if the stop price is already reached. Default: trigger.")
-_GENERATION: Final = Added(4, "To reuse an ended order's client order id, give a higher number than it had.")
+_GENERATION: Final = Added(4, "To reuse an ended order's client order id, give a higher generation.")
 
 
 class NewOrder(NamedTuple):
@@ -152,16 +153,11 @@ class NewOrder(NamedTuple):
     ) = None
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention | None = None
-    spend: (
-        Annotated[Number, Amount("Instead of a quantity: how much to spend, including the fee.", "100.00")] | None
-    ) = None
+    spend: Annotated[Number, Amount("The money to spend, with the fee, instead of a quantity.", "100.00")] | None = None
     # The *tail*: the optional fields from here on. Add a new field at its end, and also to each order type in
     # types.ORDER_TYPES that allows it.
-    peg: (
-        Annotated[Peg, Word(Peg), Added(4, "Use this side's best price at entry. A given price acts as the limit.")]
-        | None
-    ) = None
-    peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: how many price levels to skip.")] | None = None
+    peg: Annotated[Peg, Word(Peg), Added(4, _PEG)] | None = None
+    peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: skip this many price levels.")] | None = None
     trigger: Annotated[Trigger, Word(Trigger), _TRIGGER] | None = None
     trailing_percent: Annotated[Number, _TRAILING_PERCENT, Added(4)] | None = None
     proceeds: Annotated[Number, _PROCEEDS, Added(4)] | None = None
@@ -363,7 +359,7 @@ class AddAsset(NamedTuple):
     not_after: Time | None = None
 
 
-_AMOUNT: Final = Amount("In units of the asset.", "100.00")
+_AMOUNT: Final = Amount("The amount of the asset.", "100.00")
 
 
 class Deposit(NamedTuple):
@@ -415,7 +411,7 @@ class SetCredit(NamedTuple):
 
     account: Account
     asset: Asset
-    credit_limit: Annotated[Number, Amount("In units of the asset.", "500.00", lowest=0)]
+    credit_limit: Annotated[Number, Amount("The credit, in the asset.", "500.00", lowest=0)]
     not_after: Time | None = None
 
 
@@ -634,7 +630,7 @@ class CorrectPayment(NamedTuple):
     """
 
     asset: Asset
-    amount: Annotated[Number, Amount("In units of the asset.", "25.00")]
+    amount: Annotated[Number, Amount("The amount of the asset.", "25.00")]
     from_account: Account
     to_account: Account
     reference: Reference

@@ -294,7 +294,7 @@ def limits(
     ),
     allowance: int | None = options.number(
         "--allowance",
-        "Set the work budget, in points, for iceberg refills and orders that scan the book; 0 for no limit.",
+        "Set how much costly matching, such as iceberg refills, an account may cause; 0 for no limit.",
         least=0,
     ),
     reset: bool = options.flag("--reset", "Give the account the default limits again."),

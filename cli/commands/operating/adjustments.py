@@ -32,7 +32,7 @@ from raftbook.vocabulary.commands import (
 )
 
 app = typer.Typer()
-correct_app = typer.Typer(help="Bust a trade, correct a result, move money, or list corrections.", no_args_is_help=True)
+correct_app = typer.Typer(help="Correct mistakes in trades, settlements and balances.", no_args_is_help=True)
 question_app = typer.Typer(
     help="Add, edit, settle and list the questions of a prediction market.", no_args_is_help=True
 )
@@ -47,7 +47,7 @@ Trade = Annotated[
         CorrectTrade,
         without=("trade_id",),
         explanation=_REASON,
-        symbol="Refuse a trade of another instrument.",
+        symbol="A safety check: bust only if the trade is in this instrument.",
     ),
 ]
 Result = Annotated[

@@ -34,7 +34,7 @@ Hosts = Annotated[
     ),
 ]
 Days = Annotated[
-    int | None, options.number("--days", "Days until it expires. Default: 397, for the CA 3650.", default=...)
+    int | None, options.number("--days", "Days of validity. Default: 397, or 3650 for the CA.", default=...)
 ]
 DEFAULT_FOLDER = Path("certs")
 

@@ -146,7 +146,7 @@ def status(
         "ended: all orders are canceled, and it never trades again.",
     ),
     skip_auction: bool = options.flag(
-        "--skip-auction", "Skip the check for auction orders that match but have not traded yet."
+        "--skip-auction", "Skip the check for matching auction orders that would then never trade."
     ),
     yes: Yes = False,
     access: Access,

@@ -73,7 +73,7 @@ def positions(
 @app.command()
 @options.grouped
 def money(*, read: options.Read, access: Access, output: options.OutputOrCsv = None) -> None:
-    """Shows for each asset what has come in, how much of it is in balances and in collateral, and the fees earned."""
+    """Shows the totals of each asset: net deposits, account balances, collateral and fees earned."""
     found = talk(access, lambda client: client.money(**read._asdict()))
     print_result(found, output, partial(FittingTable, "money", MONEY), partial(print_rows, MONEY_COLUMNS))
 
@@ -107,6 +107,6 @@ submits(
 @asset_app.command("list")
 @options.grouped
 def list_(*, read: options.Read, access: Access, output: options.Output = None) -> None:
-    """Lists the assets with their decimals, and how much of each all accounts together can have."""
+    """Lists the assets, with their decimals and the largest total supply that each allows."""
     found = talk(access, lambda client: client.assets(**read._asdict()))
     print_result(found, output, partial(FittingTable, "assets", ASSETS))

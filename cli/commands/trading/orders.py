@@ -28,10 +28,10 @@ WITH_FILE: Final = ("words", "file", "batch", "from_line", "sheet", "named", "dr
 CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
 """What `replace` can change."""
 ORDER_NAME: Final = {
-    "client_order_id": "The order's id, as the account chose it.",
-    "order_id": "The order's number, as the exchange gave it.",
+    "client_order_id": "The id that the client gave the order.",
+    "order_id": "The order id that the exchange assigned.",
     "symbol": "The order's instrument. Needed if several shards have an order with this id.",
-    "account": "The order's account. Default: the only account of your key, or else `default`.",
+    "account": "The order's account. Default: your API key's only account, otherwise `default`.",
 }
 OWN_ACCOUNT: Final = "The account. It may be left out if your API key has only one account."
 
@@ -77,7 +77,7 @@ def submit(
     ),
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "A column of --file: price=Bid, or skip=3."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a --file column: price=Bid."),
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
@@ -166,7 +166,7 @@ submits(
     A trading program that repeats it leaves no orders behind when it fails.
     """,
     account=OWN_ACCOUNT,
-    timeout_s="Up to 86400; 0 switches it off.",
+    timeout_s="Seconds until the cancel, up to 86400; 0 stops the timer.",
 )
 
 

@@ -37,7 +37,7 @@ def fill(
 def balance(
     *,
     at: int | None = options.text(
-        "--at", "TIME", "Count what happened before this time. Default: now.", parser=options.bound
+        "--at", "TIME", "Use balances just before this time. Default: now.", parser=options.bound
     ),
     account: str | None = options.text("--account", "ACCOUNT", _ACCOUNT),
     access: Access,

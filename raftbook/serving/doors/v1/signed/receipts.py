@@ -36,7 +36,7 @@ _PAUSE_S: Final = 0.05
 _LEADER_S: Final = 1.0
 
 _TRADE_ID: Final = integer_parameter("trade_id", "The trade.", minimum=1)._replace(required=True)
-_BEFORE: Final = time_parameter("before", "Count what happened before this time. Default: now.", default=0)
+_BEFORE: Final = time_parameter("before", "Sign the balances just before this time. Default: now.", default=0)
 _LACKING: Final = "the history of this node lacks that part of the past; it signs only what it still has"
 
 
