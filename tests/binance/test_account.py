@@ -58,6 +58,14 @@ async def test_an_untriggered_stop_has_is_working_false(bob):
     assert (order["status"], order["isWorking"], order["stopPrice"], order["price"]) == ("NEW", False, "8.00", "0.00")
 
 
+async def test_a_stop_limit_order_is_working_since_the_trade_that_triggered_it(alice, bob):
+    await bob.place("SELL", 1, "9", type="STOP_LOSS_LIMIT", stopPrice="8")
+    await alice.place("BUY", 1, "8")
+    time = (await bob.place("SELL", 1, "8"))["transactTime"]
+    (order,) = await bob.get("openOrders")
+    assert (order["isWorking"], order["workingTime"], order["updateTime"]) == (True, time, time)
+
+
 async def test_an_account_does_not_see_orders_of_others(alice, bob):
     await alice.place("BUY", 1, "9", newClientOrderId="a1")
     await alice.place("BUY", 1, "9", newClientOrderId="a2")
@@ -222,6 +230,7 @@ async def test_the_update_time_of_an_account_is_that_of_its_own_last_change(alic
     assert await is_at(await bob.place("SELL", 1, "9"))
     assert await is_at(await alice.cancel(orderId=1))
     report = (await node.post("/v1/trades/1/correction", json={"explanation": "A typo"})).json()
+    assert (await alice.get("account"))["updateTime"] == report["timestamp"] // 10**6
     assert await is_at({"transactTime": report["timestamp"] // 10**6})
 
 

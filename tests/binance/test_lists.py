@@ -129,6 +129,7 @@ async def test_each_list_type_creates_its_orders_and_every_kind_of_cancel_return
         await place(bob, "oto", pendingType="MARKET", pendingPrice=None, pendingQuantity=1),
         await place(bob, "opoco", workingQuantity=3),
     ]
+    assert fields(placed[0]["orderReports"], "workingTime") == [(-1,), (placed[0]["transactionTime"],)]
     assert [fields(one["orderReports"], "type side price stopPrice origQty") for one in placed] == [
         [("STOP_LOSS_LIMIT", "SELL", "8.00", "9.00", "2"), ("LIMIT_MAKER", "SELL", "11.00", None, "2")],
         [("STOP_LOSS", "BUY", "0.00", "12.00", "2"), ("TAKE_PROFIT", "BUY", "0.00", "9.00", "2")],

@@ -216,6 +216,16 @@ async def test_orig_qty_is_unchanged_when_self_trade_prevention_decrements_an_or
     assert refused(await bob.ask("GET", "myPreventedMatches", symbol="SPOT"))[1] == -1128
 
 
+async def test_orig_qty_is_unchanged_when_a_decremented_and_partly_filled_order_expires_in_a_match(bob, alice, service):
+    deposit(service, "bob", "USD", 100)
+    await bob.place("SELL", 9, "10")
+    await bob.place("BUY", 2, "10", selfTradePreventionMode="DECREMENT")
+    await alice.place("BUY", 3, "10")
+    await bob.place("BUY", 1, "10", selfTradePreventionMode="EXPIRE_MAKER")
+    order = await bob.get("order", symbol="SPOT", orderId=1)
+    assert (order["origQty"], order["executedQty"], order["preventedQuantity"]) == ("9", "3", "6")
+
+
 async def test_an_order_canceled_by_its_oco_partner_is_not_reported_as_a_prevented_match(bob, node):
     pair = [
         {"side": "sell", "price": "10", "quantity": "2"},

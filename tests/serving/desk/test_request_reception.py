@@ -27,9 +27,8 @@ async def service():
 async def submit(service):
     desk = NodeDesk(service)
 
-    async def submit(command, wait_s=60.0):
-        (report,) = await desk.submit(desk.admit("127.0.0.1"), [command], wait_s)
-        return report
+    async def submit(*commands, wait_s=60.0):
+        return (await desk.submit(desk.admit("127.0.0.1"), commands, wait_s))[0]
 
     return submit
 
@@ -49,8 +48,9 @@ async def test_requests_in_one_loop_iteration_are_submitted_together_and_each_ge
     assert ([report.execution.order.client_order_id for report in reports], sizes) == ([*"abc"], [3])
 
 
-async def test_cancel_all_runs_after_earlier_requests_and_before_later_ones(service, submit):
-    await asyncio.gather(submit(order("a")), submit(CancelAll("alice")), submit(order("b")))
+@pytest.mark.parametrize("count", [1, 2], ids=["alone", "in a batch"])
+async def test_cancel_all_runs_after_earlier_requests_and_before_later_ones(service, submit, count):
+    await asyncio.gather(submit(order("a")), submit(*[CancelAll("alice")] * count), submit(order("b")))
     assert [one.client_order_id for one in service.state.exchange.orders()] == ["b"]
 
 

@@ -297,8 +297,11 @@ async def test_a_request_does_not_overtake_an_earlier_batch_from_the_same_client
         await node.submissions.submit(
             [Tick()] * 9 * MAX_ENTRY_COMMANDS + [CancelAll("alice")], wait_s=0, batch_of="127.0.0.1"
         )
+        taken = node.taken
         client.send(BUY.format("a"))
+        (await venue.connect("bob", target="RAFTBOOK")).send("35=A|98=0|108=3600")
         await asyncio.sleep(0.5)
+        assert node.taken == taken + 1, "a Logon is not a request, so it does not wait"
         node.resume()
         await expect(client, "11=a|150=0")
         assert len(node.state.exchange.orders()) == 1

@@ -66,6 +66,7 @@ async def test_correcting_an_old_trade_uses_the_history_and_gets_503_if_it_has_a
         service.execute(
             *(command_from_fields("new", {**one, "client_order_id": "c"}) for one in trade("RAIN", "0.5", "1"))
         )
+    await enter(http, *trade("RAIN", "0.40", "2"))  # The history finds this trade when it is asked for trade 3.
     for answer in (
         await http.post("/v1/trades/3/correction", json=WHY),
         await http.post("/v1/commands", json=[correction(3)]),

@@ -38,6 +38,8 @@ async def test_the_last_price_after_a_correction_is_found_among_trades_made_at_l
         assert await last_prices(http, 3, 4, 8) == []
         service.execute(parse_command("level 7"))
         assert await last_prices(http, 6, 7, 5, 1, 2) == ["7.00", "5.00", "2.00", "2.00", None]
+        again = {"explanation": "mistyped", "symbol": "ACME"}
+        assert (await http.post("/v1/trades/5/correction", json=again)).json()["events"][0]["duplicate"]
 
 
 async def test_the_last_price_is_never_taken_from_before_a_gap_in_the_history(monkeypatch):
@@ -48,6 +50,16 @@ async def test_the_last_price_is_never_taken_from_before_a_gap_in_the_history(mo
         monkeypatch.setattr(service.history, "restored", lambda: service.history.store.skip(service.state.index, []))
         with service.by_snapshot():
             trade(service, 2)
-        trade(service, 3)
+        trade(service, 3, 4)
         service.execute(parse_command("level 7"))
-        assert await last_prices(http, 3) == [None]
+        assert await last_prices(http, 4, 3) == ["3.00", None]
+
+
+@pytest.mark.parametrize(("prices", "last_price"), [((1,), None), ((1, 2, 3), "2.00")])
+async def test_a_correction_needs_no_history_if_the_book_keeps_the_trades(
+    http, service, monkeypatch, prices, last_price
+):
+    monkeypatch.setattr(markets, "TRADES_KEPT", 2)
+    trade(service, *prices)
+    monkeypatch.setattr(service.history, "ask", None)
+    assert await last_prices(http, len(prices)) == [last_price]

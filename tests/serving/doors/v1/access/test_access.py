@@ -31,6 +31,7 @@ from tests.support.keyed_venue import (
     READER,
     assert_refused,
     config_with_keys,
+    venue_of,
 )
 from tests.support.memory_node import ORIGIN, MemoryNode
 from tests.support.sample_orders import order
@@ -373,6 +374,21 @@ async def test_a_node_with_an_empty_log_answers_not_caught_up_instead_of_unknown
         answer = await client.get("/v1/cluster")
     assert (answer.status_code, answer.json()["code"]) == (503, "not_caught_up")
     assert "knows no keys; start the other nodes" in answer.json()["detail"]
+
+
+async def test_a_ready_node_without_any_key_refuses_a_key_as_unauthenticated():
+    node = MemoryNode(config_with_keys())
+    transport, auth = httpx.ASGITransport(NodeApp(node)), KeyAuth(READER, node.origin)
+    async with httpx.AsyncClient(transport=transport, base_url="http://localhost", auth=auth) as client:
+        assert (await client.get("/v1/cluster")).status_code == 401
+
+
+async def test_a_node_without_a_leader_still_accepts_its_keys_for_reads():
+    venue = await venue_of(config_with_keys("127.0.0.1:1", "127.0.0.1:2"))
+    venue.service.lose_majority()
+    for key in (ALICE, READER):
+        async with venue.client(key) as client:
+            assert (await client.get("/v1/book/ACME")).status_code == 200
 
 
 async def test_a_trader_does_not_learn_who_has_debts(admin, alice):

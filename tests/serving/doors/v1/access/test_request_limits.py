@@ -19,6 +19,7 @@ from tests.support.keyed_venue import (
 )
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.raw_http import serving
+from tests.support.sample_orders import bracket
 from tests.support.server import serve
 
 
@@ -42,6 +43,13 @@ async def test_each_command_of_a_batch_counts_toward_the_rate_limit():
         refused = await alice.get("/v1/book/ACME")
         assert_refused(refused, 429, "rate_limited")
         assert int(refused.headers["retry-after"]) >= 5
+
+
+async def test_an_order_list_counts_as_one_request_per_order():
+    venue = await venue_of(config_with_keys(key_requests_per_s=4))
+    async with venue.unchecked_client(ALICE) as alice:
+        assert (await alice.post("/v1/commands", json=[{"op": "new_list", **bracket()}])).status_code == 200
+        assert [(await alice.get("/v1/book/ACME")).status_code for _ in range(2)] == [200, 429]
 
 
 @pytest.mark.parametrize(

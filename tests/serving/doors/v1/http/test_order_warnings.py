@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from tests.support.contracts import CONTRACTS
 from tests.support.money import MONEY
 from tests.support.sample_orders import bracket
 
@@ -95,9 +96,13 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
         (linked("c", "oto", limit("sell", "50"), stop("buy", "49")), "49.00 of c-2 is not above"),
         (linked("d", "oto", entry, stop("sell", "25", trigger="above")), None),
         (linked("e", "oto", entry, limit("buy", "21")), None),
+        (linked("o", "oto", entry, stop("buy", "19")), "19.00 of o-2 is not above"),
+        (linked("m", "oto", entry, {"side": "sell", "order_type": "market"}), None),
         (linked("f", "oto", stop("buy", "60"), stop("sell", "61")), "the entry's price 60.00"),
         (linked("g", "otoco", stop("buy", trailing_percent="50"), *swapped), "whether the prices are swapped"),
         (linked("h", "oco", limit("sell", "40"), stop("sell", "5")), None),
+        (linked("n", "oco", limit("buy", "4"), stop("buy", "90")), None),
+        (replace("n-1", price="3"), None),
         # The entry trades at once, below its limit. Afterwards a stop may follow the market.
         (new("others", limit("sell", "30", quantity="2")), None),
         (linked("i", "otoco", limit("buy", "35"), limit("sell", "34"), stop("sell", "10")), None),
@@ -112,6 +117,7 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
 
 async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
     await open_spot(http)
+    await send(http, CONTRACTS[1])
     orders = [{**order, "quantity": "5"} for order in (limit("buy", "20"), limit("sell", "22"), stop("sell", "19"))]
     await check(http, "accepted", [(linked("a", "otoco", *orders, account="alice"), None)])
     untyped, by_amount = {"side": "sell", "stop_price": "19"}, {"quantity": None, "order_type": "market"}
@@ -124,6 +130,10 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
         (new("rich", {"side": "sell", "spend": "5", **by_amount}), "use proceeds"),
         (new("rich", {"side": "buy", "proceeds": "5", **by_amount}), "use spend"),
         (new("rich", {"side": "buy"}), None),
+        (new("rich", {"side": "buy", "spend": "5", "quantity": None}), None),
+        (new("rich", stop("sell", "19", order_type="stop_limit")), None),
+        (new("rich", {"symbol": "RAIN", "side": "buy", "spend": "5", **by_amount}), "a contract does not take"),
+        (replace("a-1", "alice", stop_price="19"), None),
         (replace("a-1", "alice", quantity="3"), "lower the quantity of a-2 first"),
         (replace("a-1", "alice", quantity="500"), None),
         (replace("a-2", "alice", quantity="6"), None),

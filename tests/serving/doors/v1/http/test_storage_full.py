@@ -30,6 +30,7 @@ async def http(transport):
     [
         ("POST", "/v1/orders", order()),
         ("POST", "/v1/commands", [{"op": "new", **order()}]),
+        ("POST", "/v1/commands", [{"op": "correct_trade", "trade_id": 1, "explanation": "mistyped"}]),
         ("POST", "/v1/instruments", ACME),
         ("DELETE", "/v1/orders?account=alice", None),
     ],

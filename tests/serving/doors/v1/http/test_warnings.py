@@ -9,6 +9,7 @@ from raftbook.serving.desk.report_warnings import MOST_SUGGESTIONS
 from tests.support.sample_orders import order, sell
 
 OF_BBO = "the exchange has not seen the account bbo; did you mean bob?"
+DEBT = {"asset": "USD", "amount": "5", "reference": "p", "explanation": "typo", "allow_debt": True}
 COINS = {
     "op": "add_instrument",
     "symbol": "COINS",
@@ -44,6 +45,7 @@ def about(account):
         {"op": "set_credit", "account": account, "asset": "USD", "credit_limit": "5"},
         money("deposit", account),
         money("transfer", "carol", "r2", to_account=account),
+        {"op": "correct_payment", "from_account": account, "to_account": "carol", **DEBT},
     ]
 
 
@@ -122,6 +124,7 @@ async def test_a_fee_that_rounds_to_zero_gets_a_warning(http, fields, words):
     assert words in report["warning"] if words else "warning" not in report
 
 
-async def test_changing_a_fee_so_that_it_rounds_to_zero_gets_a_warning(http):
-    report = (await http.post("/v1/instruments/COINS/fees", json={"taker_fee": "0.3"})).json()
+@pytest.mark.parametrize("whose", [{}, {"account": "bob"}])
+async def test_changing_a_fee_so_that_it_rounds_to_zero_gets_a_warning(http, whose):
+    report = (await http.post("/v1/instruments/COINS/fees", json={"taker_fee": "0.3", **whose})).json()
     assert "a trade of less than 3.34 USD does not pay it" in report["warning"]

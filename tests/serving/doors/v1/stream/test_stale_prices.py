@@ -7,7 +7,10 @@ import asyncio
 import pytest
 
 from raftbook.serving.desk.feeds import staleness
+from raftbook.serving.process.node_app import NodeApp
+from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
+from tests.support.server import serve
 from tests.support.stream_client import open_stream
 
 SINCE = 1_800_000_000_000_000_000
@@ -57,6 +60,7 @@ async def test_a_connection_without_subscriptions_stays_open_at_a_stale_node(mar
 
 async def test_outstanding_answers_are_sent_before_a_stale_node_closes_the_stream(market, client):
     await client.ask("subscribe", **BOOK)
+    await asyncio.sleep(2 * staleness.ANSWERS_S)
     market.service.stall()
     await client.say("new", **order("a1"), request_id=1)
     await market.service.has_taken(2)
@@ -75,6 +79,7 @@ async def test_subscribing_at_a_stale_node_gives_a_stale_notice_a_snapshot_and_t
         assert await client.ask("subscribe", **BOOK) == STALE
         assert (await client.hear())["type"] == "snapshot"
         assert (await client.ask("subscribe", channel="trades", symbol="ACME"))["type"] == "snapshot", "told once"
+        await asyncio.sleep(staleness.SHORTEST_STAY_S - 1)
         assert await client.ask("ping") == {"type": "pong"}
         assert (await client.closing())[1] == 4009
 
@@ -88,3 +93,11 @@ async def test_a_remaining_subscriber_is_notified_when_the_node_is_fresh_again(m
         assert await client.hear() == {"type": "fresh"}
         await market.enter(order("a1"))
         assert (await client.hear())["sequence"] == 2
+
+
+async def test_a_node_without_a_leader_serves_its_tape_with_a_stale_notice():
+    service = MemoryNode(make_config("127.0.0.1:1", "127.0.0.1:2"))
+    service.lose_majority()
+    async with serve(NodeApp(service)) as url, open_stream(url) as client:
+        assert (await client.ask("subscribe", channel="tape"))["type"] == "stale"
+        assert (await client.hear())["type"] == "snapshot"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from raftbook.formats.json import command_from_fields
@@ -116,6 +118,7 @@ async def test_book_messages_include_the_indication_during_an_auction(market, cl
 
 
 async def test_updates_within_an_interval_are_merged(market, client):
+    await asyncio.sleep(1)  # The loop's time is now greater than the interval.
     watcher = BookWatcher()
     watcher.take(await client.ask("subscribe", **SUBSCRIPTION, interval_ms=200))
     for number in range(6):
@@ -163,6 +166,28 @@ async def test_resuming_from_a_future_sequence_waits_for_the_node_to_catch_up(ma
     for number in range(3):
         await market.enter(order(f"b{number}"))
     assert (await client.hear())["sequence"] == 4
+
+
+async def test_resuming_a_symbol_that_the_node_does_not_know_yet_waits_for_its_listing(market, client):
+    await client.say("subscribe", channel="book", symbol="OTHER", from_sequence=1)
+    assert (await client.ask("ping"))["type"] == "pong"
+    await market.http.post("/v1/instruments", json={**ACME, "symbol": "OTHER"})
+    await market.enter(order(symbol="OTHER"))
+    assert (await client.hear())["sequence"] == 2
+
+
+async def test_resuming_an_account_from_a_future_sequence_repeats_no_earlier_event(market, client):
+    await client.say("subscribe", channel="orders", account="alice", from_sequence=market.service.feed.index + 2)
+    assert (await client.ask("ping"))["type"] == "pong"
+    for command in (sell(price="200"), order("seen"), order("new")):
+        await market.enter(command)
+    assert [event["client_order_id"] for event in (await client.hear())["events"]] == ["new"]
+
+
+async def test_a_late_error_has_the_encoding_of_its_request(client):
+    await client.say("subscribe", **SUBSCRIPTION, from_sequence=9, encoding="cbor")
+    await client.ask("ping", request_id=1)
+    assert ((await client.hear())["code"], client.encodings) == ("sequence_ahead", ["json", "cbor"])
 
 
 async def test_resuming_from_a_future_sequence_times_out_with_an_error(market, client):
