@@ -61,13 +61,13 @@ _TAG_TEXTS: Final = {tag: str(tag) for tag in _TAGS}
 _RARE_TAGS: Final[frozenset[str]] = frozenset((*CHECKED, *ROUTES))
 _NAMED_RARE_TAGS: Final[list[int]] = [tag for tag in _TAGS if str(tag) in _RARE_TAGS]
 _RARE_SLOT: Final = 1 + len(_TAGS)
-"""The index that flags a routing or specially checked tag that has no index of its own."""
+"""The index in `Message._values` that is set if the message has one of the _RARE_TAGS that are not in tags.py."""
 _SLOT_COUNT: Final = 1 + _RARE_SLOT
 _OF_DATA: Final = 255
 _HIGH_TAG: Final[i64] = 10_000
 _OTHER_SLOTS: Final = {**dict.fromkeys(_RARE_TAGS, _RARE_SLOT), **dict.fromkeys(DATA_TAGS, _OF_DATA)}
 _READ_SLOTS: Final = bytes([slot or _OTHER_SLOTS.get(str(tag), 0) for tag, slot in enumerate(_SLOTS)]) + b"\0"
-"""Maps a tag to its index in `Message._values`, or to _RARE_SLOT or _OF_DATA. The last entry covers high tags."""
+"""Maps a tag to its index in `Message._values`, or to _OF_DATA for a raw data length. High tags use the last entry."""
 
 _START: Final = b"8=FIX"
 _FIRST_FIELD: Final = f"{tags.MSG_TYPE}="
@@ -139,7 +139,6 @@ class Message:
         return parts
 
     def get(self, tag: int) -> str | None:
-        """Returns the field's value, or None if the field is missing."""
         value = self._values[_SLOTS[tag]]
         if value is not None and not value:
             raise self._fault_of(tag)
@@ -179,11 +178,10 @@ class Message:
         return 0
 
     def has_rare_fields(self) -> bool:
-        """Whether the message has routing fields or a field that fields.py checks. If not, skip the slow `fields`."""
+        """Whether the message has a routing tag or a tag that may be refused. If not, callers can skip slow checks."""
         return self._values[_RARE_SLOT] is not None or self.first_of(_NAMED_RARE_TAGS) != 0
 
     def fields(self) -> list[tuple[str, str]]:
-        """Returns all (tag, value) pairs in message order."""
         pairs = [part.partition("=") for part in self._parts()]
         return [(pair[0], pair[2]) for pair in pairs]
 
@@ -354,7 +352,7 @@ def _join_data(parts: list[str], at: int, length_tag: str, length: str) -> None:
 
 @final
 class _Head:
-    """BeginString and BodyLength. Together they have `size` bytes."""
+    """A message's parsed BeginString (`version`) and BodyLength (`length`). The two fields take `size` bytes."""
 
     __slots__ = ("length", "size", "version")
 
@@ -529,7 +527,6 @@ class LongMessage:
         self.has_begun = False
         self._pieces = deque([piece for piece in pieces if piece])
         self.unwritten_bytes = sum([len(piece) for piece in self._pieces])
-        """How many bytes of the body are not written yet."""
         self._sum: int = 0
         assert self._pieces, "a long message has a body"
 
@@ -583,7 +580,6 @@ def encoded(text: str) -> bytes:
 
 
 def digits_of(number: i64) -> bytes:
-    """Returns the decimal digits of a number that is not negative."""
     if number < 10_000:
         return _DIGITS[number]
     return digits_of(number // 10_000) + _FOUR_DIGITS[number % 10_000] if IS_COMPILED else b"%d" % number

@@ -72,7 +72,7 @@ def amount_in(label: str | None) -> str | None:
 
 @final
 class Routes:
-    """Caches a connection's recent routing fields, for reports where the Raft log has none or only their hash."""
+    """Caches a connection's recent routing fields, so that reports can echo those that the Raft log does not store."""
 
     def __init__(self) -> None:
         self.by_request: dict[str | int, str] = {}

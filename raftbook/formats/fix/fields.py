@@ -10,11 +10,10 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 Fields = Sequence[tuple[str, str]]
-"""Tags and values, in the order of their message."""
 
 
 class Only(NamedTuple):
-    """A field that is accepted only with certain values: those that are true of every raftbook order anyway."""
+    """A field that is accepted only with values that ask for what raftbook does anyway."""
 
     name: str
     values: str

@@ -37,9 +37,9 @@ def look_like_ids(cells: Sequence[str]) -> bool:
 
 
 class Words:
-    """Guesses a column's field from its name. Each field is given as "keywords + optional extra words".
+    """Guesses a column's field from its name. `price="price px + limit"` needs `price` or `px`, and allows `limit`.
 
-    Any other word may change the meaning: `Order Price` is a price, but `Average Price` is unknown.
+    Words in `everywhere` are always allowed. Others prevent a match, so `Average Price` is not taken for a price.
     """
 
     def __init__(self, everywhere: str, **fields: str) -> None:
@@ -82,13 +82,13 @@ def named_columns(texts: Sequence[str], field_of: Callable[[str], str | None], f
 
 
 def given_names(cells: Iterable[str], named: Named) -> int:
-    """Counts the cells that the user has named with `--column`. Column numbers do not count: they may be values."""
+    """Counts the cells that match a column name given in `--column`. Numbers are ignored, as they may match data."""
     given = {plain_name(column) for _, column in named if not column.isdecimal()} - {""}
     return len(given.intersection(map(plain_name, cells))) if given else 0
 
 
 def place_named(names: Sequence[str], field: str, column: str, counts: Callable[[int], bool] = lambda _: True) -> int:
-    """Returns the index of the column whose name or number is `column`. `counts` filters columns of equal name."""
+    """Returns the index of the column with this name or number. Among equal names, `counts(index)` must be true."""
     wanted = plain_name(column) or column
     found = [at for at, name in enumerate(names) if name and (plain_name(name) or name) == wanted]
     found = list(filter(counts, found)) or found[:1] or [at for at in range(len(names)) if column == str(at + 1)]
@@ -124,7 +124,6 @@ def options(names: Sequence[str], fields: Mapping[int, str]) -> str:
 
 
 def examples(cells: Iterable[str]) -> str:
-    """Quotes the first five different cells."""
     different = [repr(cell[:40]) for cell in dict.fromkeys(cells)]
     return " or ".join(different[:5]) + " etc." * (len(different) > 5)
 

@@ -33,7 +33,7 @@ _TOP_OF_BOOK: Final = 64
 
 
 class _Order(msgspec.Struct):
-    """An order's size in the file's book (`shown`) and in the engine (`left`). An F row reduces `left` first."""
+    """An order's size in the file (`shown`) and in the engine (`left`). After a fill, `shown` drops on a later row."""
 
     name: str
     side: str

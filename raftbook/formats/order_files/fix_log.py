@@ -94,7 +94,7 @@ class _LooseMessage:
         return " ".join(value.split()) if tag == "18" else value
 
     def _stand_in(self, value: str | None) -> str:
-        """Returns a placeholder that is valid as number, id and symbol. `json_of` puts `value` in its place."""
+        """Returns a unique number to give the FIX parser instead of `value`. `json_of` later restores `value`."""
         text = str(_FIRST_STAND_IN + len(self._stand_ins))
         self._stand_ins[text] = value
         return text

@@ -150,7 +150,8 @@ def advice(
         )
 
     ties: dict[str, list[int]] = {}
-    amounts = ("quantity", "price") if sums else ("price", "quantity")  # A "total" may be the price.
+    # If a column is named like a total, it may hold the price. So assign the quantity first.
+    amounts = ("quantity", "price") if sums else ("price", "quantity")
     for field in (*_OF_WORDS, *amounts, "spend", *shapes):
         fitting = [
             at
@@ -177,7 +178,8 @@ def advice(
             return f"no column holds the {needed[0]}; add one{how}"
     has_ops = "op" in (*taken, *fields.values())
     ids = [at for at in unknown if has_ops and "client_order_id" not in taken and plain_name(names[at]) == "id"]
-    if ids and "order_id" in taken:  # If `id` were skipped, the cancels would hit the exchange's own order ids.
+    # Do not advise skipping `id`: cancels that refer to its numbers would hit unrelated orders on the exchange.
+    if ids and "order_id" in taken:
         return f"if the cancels mean the numbers in {names[ids[0]]!r}, move these into order_id; else delete the column"
     fields |= dict.fromkeys(ids, "order_id")
     if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
@@ -185,7 +187,8 @@ def advice(
     for field, places in ties.items():
         if places[1:] and not fields.keys() >= {*places}:  # Several columns fit equally well.
             choices = " or ".join(_with_values(names[at], unknown[at]) for at in places)
-            are_terms = all(_TERMS.field_of(names[at]) for at in places)  # The other column would be refused.
+            # If all these columns affect trading, choosing one does not help: the others would still be refused.
+            are_terms = all(_TERMS.field_of(names[at]) for at in places)
             how = f"join them into one column {field}" if are_terms else f"choose one with --column {field}=NAME"
             return f"the {field} may be in {choices}; {how}"
     others = [(at, cells) for at, cells in unknown.items() if at not in fields]
@@ -203,7 +206,7 @@ def advice(
         fields[accounts[0]] = "account"
         called = [repr(names[at] or at + 1) for at in accounts[:5]]
         kept = _tried(names, unknown, fields, sums, obstacle)
-        if kept.startswith(NOT_ENOUGH):  # The only options that work would lose the accounts.
+        if kept.startswith(NOT_ENOUGH):  # The table can be read only if the account column is skipped.
             other = f"; correct column {called[0]}, or delete it if it holds no accounts"
         else:
             other = f"; otherwise, {how}"
@@ -219,7 +222,7 @@ def _tried(
     obstacle: Obstacle,
 ) -> str:
     """Returns advice to use `fields`, if every row can be read that way. `sums` are columns that look like totals."""
-    if sums and {*fields.values()}.isdisjoint(("price", "spend")):  # A total may be the only limit price.
+    if sums and {*fields.values()}.isdisjoint(("price", "spend")):  # No price column: a "total" may be the price.
         priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
         if fault := obstacle(priced):
             return f"{NOT_ENOUGH}: {fault}"

@@ -28,7 +28,8 @@ def is_comment(row: Row, first_column: str, delimiter: str) -> bool:
         return True
     if first_column in _NO_FREE_TEXT:
         return not ERROR_TEXT.fullmatch(first)
-    words = [cell for cell in rest if "add" not in cell.casefold()]  # A row that adds an order also has a side.
+    # Ignore "add", which a comment may contain too. A real row that adds an order is recognised by its side.
+    words = [cell for cell in rest if "add" not in cell.casefold()]
     has_words = any(is_word_of(field, cell) for cell in words for field in ("side", "op"))
     return " " in first and not has_words and sum(map(is_number, rest)) <= 1
 

@@ -64,8 +64,8 @@ class OrderFileReader:
     ) -> None:
         """`defaults`: values for fields that the file lacks, such as the symbol of recorded order flow.
 
-        `is_live`: somebody may wait for the answer to each line. So input of no known format counts as lines of wrong
-        JSON unless it looks like a table, and empty input is no error.
+        `is_live`: the input is a pipe or terminal, so somebody may wait for each answer. Empty input is then allowed.
+        Input of an unknown format is reported line by line as invalid JSON, unless it looks like a table.
 
         `is_replay`: the commands reach no venue, so a table may record past orders, each with its `timestamp`.
 
@@ -200,7 +200,7 @@ class OrderFileReader:
         try:
             _refuse_market_data(top[0].text or b"")
         except InvalidCommandError as error:
-            parts = dict.fromkeys(filter(None, f"{error}; {advice}".split("; ")))  # Both may name the same cause.
+            parts = dict.fromkeys(filter(None, f"{error}; {advice}".split("; ")))  # Drop repeated clauses.
             raise InvalidCommandError("; ".join(parts)) from error
         if not advice and is_foreign and not any(b'"op"' in (line.text or b'"op"') for line in top):
             advice = "name its keys with --column FIELD=KEY"

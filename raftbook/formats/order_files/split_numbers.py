@@ -21,7 +21,7 @@ _CENTS: Final = re.compile(r".*,[0-9]{2}")
 
 
 class _Sign(NamedTuple):
-    """Evidence of a split: a number in the text column at `place`. For an overlong row, `place` is its length."""
+    """Evidence of a split: text column `place` holds a number, or the row is too long and has `place` cells."""
 
     place: int
     is_whole: bool = True

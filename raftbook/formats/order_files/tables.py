@@ -126,19 +126,19 @@ class Table:
             try:
                 yield self._line(row)
             except InvalidCommandError as error:
-                # A later cancel of this row must not hit the exchange's order with the same number.
+                # Remember the bad row's order id, or a later cancel of that id would hit an unrelated order.
                 if self._op(row) not in CHANGES:
                     self._own.add(row, self._ids(row))
                 yield Line(row.number, None, str(error))
         self._notes += [f"{lines_named(numbers)}: warning: {text}" for text, numbers in self._warnings.values()]
 
     def option(self) -> str:
-        """Returns `--column` options that only restate which columns hold the side and the operation."""
+        """Returns `--column` options for the side and operation columns. With them, JSON is read as a table."""
         return options(self._names, {at: self._columns[at] for at in self._sides})
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
-        if row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter):  # Never true in a replay.
+        if row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter):  # A replay skips it earlier.
             raise InvalidCommandError("the row begins with #, so it may be a comment; delete the row, or its #")
         if fields["op"] in CHANGES:
             order_line = self._own.link(row, fields)
@@ -157,19 +157,20 @@ class Table:
         return line._replace(order_line=order_line) if order_line else line
 
     def _op(self, row: Row) -> str:
-        """Returns the row's operation: from the `op` column, else from the order type column, else "new"."""
         ops = [value_of("op", row.cell(at)) for at, field in self._columns.items() if field == "op"]
         ops += [op for at in self._types_with_ops if (op := value_of("op", row.cell(at))) in CHANGES]
         return next(filter(None, ops), "new")
 
     def _ids(self, row: Row) -> dict[str, object]:
-        """Returns the row's order id, account and symbol, which together identify its order."""
         cells = {field: row.cell(at) for at, field in self._columns.items()}
         wanted = ("order_id", "account", "symbol")
         return {field: _typed(field, value_of(field, cells[field])) for field in wanted if cells.get(field)}
 
     def _find_ops(self, closed: Collection[str]) -> None:
-        """Finds operations in a column such as `Action` or `Type`. With operations or accounts, `id` is an order id."""
+        """Finds a column such as `Action` that holds new, cancel or replace.
+
+        If the table has operations or accounts, a column named `id` is also taken as the order id.
+        """
 
         def cells(place: int) -> Iterator[str]:
             rows = (row for row in self._sheet.rows() if row.number > self._names_at and not self._is_comment(row))
@@ -239,7 +240,6 @@ class Table:
             numbers.append(row.number)
 
     def _warn_of_order(self, row: Row, account: str) -> None:
-        """Warns of input that is valid, but often a mistake."""
         if not account and "account" in self._columns.values():
             default = self._defaults.get("account", DEFAULT_ACCOUNT)
             self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
@@ -267,7 +267,6 @@ class Table:
         return (row for row in self._sheet.rows() if row.number > self._names_at and not self._why_skipped(row))
 
     def _why_skipped(self, row: Row) -> str:
-        """Returns why the row is skipped, or "" for an order."""
         if self._is_comment(row):
             return "a comment"
         if self._is_total(row):
@@ -298,7 +297,7 @@ class Table:
             has_side = any(side_in("", cell) for row in top for cell in row.cells)
             if not named:
                 refuse_by_cells(first.cells, may_have_sides=has_side)
-            # The first row may end before a column that the user has named, such as the price.
+            # Make the header wide enough for column numbers given in `--column`, even if the first row is shorter.
             last = max((int(column[:9]) for _, column in named if column.isdecimal()), default=0)
             width = min(last, max(len(row.cells) for row in top))
             names = no_names(first, width) if any(map(is_number, first.cells)) else first
@@ -345,7 +344,8 @@ class Table:
         is_in_doubt = may_be_trades(names) and not values.keys().isdisjoint(self._places("id"))
         for at, cells in list(values.items()):
             name = plain_name(names[at])
-            is_index = at == 0 and not name and any(names) and cells == list(map(str, range(len(cells))))  # Of pandas.
+            # pandas writes its row index (0, 1, 2, …) as an unnamed first column.
+            is_index = at == 0 and not name and any(names) and cells == list(map(str, range(len(cells))))
             if name in _WITHOUT_MEANING or is_index:
                 self._notes.append(f"column {names[at] or 1!r} skipped: a command has no such field")
                 del values[at]
@@ -402,7 +402,7 @@ class Table:
         return units
 
     def _check_measures(self, row: Row, fields: dict[str, object]) -> None:
-        """Checks that an order's units agree with each other. Most instruments name no unit."""
+        """Refuses a row whose numbers have different units. The instrument usually has no unit to check against."""
         units = [unit for field in NUMBERS.intersection(fields) for unit in str(fields[field]).split()[1:]]
         measures = sorted({measure for unit in units if is_measure(measure := unit.rpartition("/")[2])})
         if not all(are_alike(measures[0], other) for other in measures[1:]):
@@ -444,7 +444,7 @@ class Table:
                 raise _refusal_of_records(evidence, self._names)
 
     def _skip_labels(self) -> None:
-        """Skips `OrderRef` if it holds Interactive Brokers' free-text labels. Elsewhere it is the order's id."""
+        """Skips the column `OrderRef` if it holds free-text labels, as at Interactive Brokers, and not order ids."""
         names = [plain_name(name) for name in self._names]
         for place in self._columns.keys() & self._places("orderref") if not self._has_ops else ():
             labels = [label for row in self._orders() if (label := row.cell(place))]
@@ -514,14 +514,16 @@ class Table:
         if mark and own:
             return value_of(field, text, mark)
         if mark == "." and split_units(text)[1].endswith(".000"):
-            mark = ""  # 1.000 may mean 1000, and no instrument would reject 1. So do not trust the other columns.
-        # The instrument's decimals can only show that a mark separates thousands. Do not rely on that where the mark is
-        # usually decimal: a point, or a comma in a semicolon-separated file or in a number with a unit.
+            # Do not take the point of 1.000 as decimal just because other columns do. If 1000 was meant, no later check
+            # would notice, since 1 is valid for every instrument.
+            mark = ""
+        # Without a known mark, 1,500 is read as 1500 later if the instrument has fewer than three decimals. That is
+        # too risky if the mark is usually decimal (1.500, 1,500 €, or a file with semicolons), so refuse the number.
         is_usually_decimal = "." in text or delimiter == ";" or not text.removesuffix(")")[-1].isdecimal()
         if not mark and (is_usually_decimal or marks):
             raise InvalidCommandError(f"column {self._names[place]!r}: {doubt}", field)
         if mark == "." and "," in text and is_usually_decimal:
-            mark = ""  # The other columns suggest thousands, which is unusual here. Let the instrument decide.
+            mark = ""  # Other columns suggest 1500 for 1,500, which is unusual here. Let the instrument decide.
         is_thousands = (mark or ".") not in text
         if is_thousands and not field.endswith("quantity") and not _is_plainly_thousands(text, delimiter):
             taken = "the first reading counts" + ("" if mark else " if the instrument has fewer than three decimals")

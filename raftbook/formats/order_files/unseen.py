@@ -35,7 +35,10 @@ _ERRORS: Final = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#N
 _FORMAT_OF_NAMES: Final = re.compile(r'(?!0$)(?:"[^"]*"|\\.|[- ])*0(?:"[^"]*"|\\.|[-0 ])*')
 """A format that adds zeros or text to a whole number, such as `00000` or `"A-"000`."""
 _MOST_REPEATS: Final = 1024
-"""The most repeats of a row or column that are recorded. In .ods, a few bytes can repeat an error cell endlessly."""
+"""In .ods, cell details are recorded only for the first this many columns, and this many repeats of a row.
+
+Without the limit, a few bytes could repeat an error cell endlessly.
+"""
 _MOST_CELLS: Final = 100_000_000
 _MOST_COLUMNS: Final = 16_384
 _ROW_OR_CELL: Final = re.compile(
@@ -94,7 +97,6 @@ class Package:
         return next((name for name in (*named, "xl/workbook.xml", "xl/workbook.bin") if name in self._names), "")
 
     def styles(self) -> bytes:
-        """Returns the part with the styles, or b"" if the workbook has none."""
         names = [name for link, name in self._links(self.workbook()) if link.get("Type", "").endswith("/styles")]
         return self.read(names[0]) if names and self.has(names[0]) else b""
 
@@ -173,7 +175,6 @@ def active_in_xlsx(package: Package) -> str:
 
 
 def _formats_of_xlsx(styles: bytes) -> dict[str, str]:
-    """Returns the number format of each cell style, by the style's index."""
     root = fromstring(styles or b"<none/>")
     codes = {one.get("numFmtId"): one.get("formatCode", "") for one in root.iterfind("{*}numFmts/{*}numFmt")}
     return {str(at): codes.get(one.get("numFmtId"), "") for at, one in enumerate(root.iterfind("{*}cellXfs/{*}xf"))}
@@ -318,7 +319,6 @@ _HEAD: Final = re.compile(rb"([\x80-\xff]?[\x00-\x7f])([\x80-\xff]{0,3}[\x00-\x7
 
 
 def _sheets_of_xlsb(package: Package) -> dict[str, str]:
-    """Returns each sheet's link id, by the sheet's name."""
     links = {}
     for kind, record in _records(package.read(package.workbook())):
         if kind == _SHEET:
@@ -335,14 +335,13 @@ def active_in_xlsb(package: Package) -> str:
 
 
 def _formats_of_xlsb(styles: bytes) -> dict[int, str]:
-    """Returns the number format of each cell style, by the style's index."""
     codes: dict[bytes, str] = {}
     formats: dict[int, str] = {}
     for kind, record in _records(styles):
         if kind == _FORMAT:
             codes[record[:2]] = _wide_text(BytesIO(record[2:]))
         elif kind == _STYLES_OF_CELLS:
-            formats.clear()  # The styles before these are templates.
+            formats.clear()  # Cell styles begin here. The earlier styles were only templates for them.
         elif kind == _STYLE:
             formats[len(formats)] = codes.get(record[2:4], "")
     return formats

@@ -82,7 +82,8 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named
     hidden = {number for rows in unseen.hidden_rows for number in range(rows.start, min(rows.stop, end))}
     if (names := sheet.names(named)) and (usual_names(names.cells) or not callable(name)):
         hidden.discard(names.number)  # The column names count even if they are hidden.
-        if names.number not in unseen.without_height:  # Else the writing program simply omits all heights.
+        # A row without a height may be hidden. But if the header has none either, the file just omits all heights.
+        if names.number not in unseen.without_height:
             for number in unseen.without_height.intersection(range(names.number, len(cells.table) + 1)):
                 for place, value in enumerate(cells.table[number - 1]):
                     if value != "":
@@ -121,7 +122,7 @@ def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
 
 
 def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str], with_merged: bool) -> _Cells:
-    """Loads the chosen sheet. Set `with_merged` if all calamine versions can read this format's merged cells."""
+    """Loads the chosen sheet. `with_merged` also loads merged cells, which calamine cannot do for every format."""
     book = CalamineWorkbook.from_filelike(BytesIO(data))
     filled: dict[str, _Cells] = {}
     visible: dict[str, Sheet] = {}

@@ -56,6 +56,5 @@ def text_of(cell: object) -> str:
 
 
 def shown(cell: object) -> str:
-    """Formats a cell for a message: quoted and shortened."""
     text = text_of(cell)
     return repr(text[:_MOST_SHOWN] + "…" * (len(text) > _MOST_SHOWN)) if text else "empty"

@@ -11,7 +11,7 @@ _MONTHS: Final = 12
 _FRIDAY: Final = 4
 _WEEKEND_STEP_DAYS: Final = 3
 _SHORTER: Final = 10
-"""Reading the day as the year stretches a file's time span by at least this factor."""
+"""The year counts as first only if that makes the file's time span more than this many times shorter."""
 
 
 def full_year(year: int) -> int:
@@ -29,10 +29,10 @@ def has_year_first(dates: Iterable[tuple[int, ...]]) -> bool | None:
         return bool(first)
     if any(_SHORTER * (first[-1] - first[0]) >= days[-1] - days[0] for days in last):
         return False
-    # Read with the year last, the rows are a year apart. Believe that only for month ends or 1 January.
+    # If the year is last, these may be yearly prices. Assume so if each date is then a month's end or 1 January.
     if any(all((day + timedelta(1)).day == 1 or day.day == day.month == 1 for day in days) for days in last):
         return False
-    is_intraday = any(count > 2 for _, count in counts)  # A row may be there twice.
+    is_intraday = any(count > 2 for _, count in counts)  # Two rows on one date may be just a duplicate.
     is_yearly = not is_intraday and any(
         all(other.year - one.year == 1 for one, other in pairwise(days)) for days in last
     )
@@ -56,7 +56,7 @@ def has_day_first(dates: Iterable[tuple[int, int, int]]) -> bool | None:
             return one > _MONTHS
         if min(year, one, other) > 0:
             days.append((year, one, other))
-            is_intraday |= sum(1 for _ in rows) > 2  # A row may be there twice.
+            is_intraday |= sum(1 for _ in rows) > 2  # Two rows on one date may be just a duplicate.
     if len(days) == 1:
         return True  # With one date, either reading works: only the time between rows matters.
     readings = {

@@ -25,10 +25,10 @@ _LEAST_SINGLE_JUMP: Final = log(2)
 _CLOCK_UNIT: Final = re.compile("(hour|minute|second|ms)s?(ofday)?")
 _CONTRACT: Final = re.compile("(instrument|security|symbol|con)id|contract(id|month)?|(raw|local)symbol|expir(y|ation)")
 _JUMP_RATIO: Final = 5
-"""A label column separates markets if prices jump this many times more between labels than within one label."""
+"""A column names different markets if prices move this many times more when its value changes than within a market."""
 _FEWEST_RETURNS: Final = 2
 _FEWEST_RETURNS_OF_NUMBERS: Final = 8
-"""How often numeric labels must recur to count as markets. It is higher, since a trade size may recur by chance."""
+"""How often a column of numbers must return to an earlier value to count as market ids. Trade sizes recur by chance."""
 
 
 def check_left_out(
@@ -76,7 +76,7 @@ def _alternate(contracts: list[str], times: list[float]) -> bool:
 
 
 def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bool:
-    """Whether the labels name different markets: the price jumps when the label changes. Sides do not count."""
+    """Whether a column's values (`labels`) name markets: the price jumps when they change. Buy and sell never count."""
     kinds = {*labels} - {""}
     if not 1 < len(kinds) < len(labels) or all(one.casefold() in BOOLEANS or is_word_of("side", one) for one in kinds):
         return False
@@ -94,7 +94,7 @@ def _separates(labels: list[str], prices: list[float], *, is_symbol: bool) -> bo
         return False
     if not all(map(is_number, kinds)):
         return True
-    # If the number determines the price (`within` is 0), it is just the same price in another form.
+    # If each number always comes with the same price (`within` is 0), the column is a copy of the price, not an id.
     return is_apart and within > 0 and returns >= _FEWEST_RETURNS_OF_NUMBERS and all(map(str.isdecimal, kinds))
 
 

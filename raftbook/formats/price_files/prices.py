@@ -38,10 +38,8 @@ class PriceReader:
 
     def __init__(self, columns: Columns, scale: int) -> None:
         self.scale = scale
-        """The file's numbers are divided by this to get prices."""
         self.decimals = 0
         self.currencies = {unit for name in columns.units if is_currency(unit := name.partition("/")[0])}
-        """The currency signs and codes found in the prices and their column names."""
         self._places = columns.prices
         self._is_of_metatrader = "<DATE>" in columns.names
         """MetaTrader writes a decimal point in every country, even between tabs."""

@@ -109,7 +109,7 @@ def _spooled(path: Path, spool: Path, columns: Sequence[str]) -> Table:
 
 
 def is_price_file(path: Path) -> bool:
-    """Whether the first rows look like prices. A table with a side column must also have a market data column."""
+    """Whether the first rows look like prices. A side column suggests orders, unless other names show market data."""
     try:
         names = _table_of(path).columns.names
     except (FaultError, OSError, ValueError):

@@ -62,7 +62,6 @@ class Table:
         self.notes: list[str] = []
         """Messages for the user about skipped or repaired data."""
         self.symbol = ""
-        """The symbol as it appears in the symbol column, or ""."""
         self.prices = PriceReader(self.columns, scale_of(head, self.columns, named))
         self.direction = 0
         """1 if the oldest row is first, -1 if the newest is, and 0 while all have the same time."""
@@ -118,7 +117,7 @@ class Table:
             self.notes.append("times such as 45292 are read as the dates of a spreadsheet, which counts days")
 
     def _check_damage(self, count: int) -> None:
-        """Raises FaultError if too many rows are damaged, with advice if the column order or empty opens may be why."""
+        """Raises FaultError if too many rows are damaged. Adds advice if misread columns may be the cause."""
         try:
             self._blemishes.check(count, self.candle_s)
         except FaultError as error:
@@ -226,7 +225,7 @@ class Table:
         return batch.only(kept), [[column[index] for index in kept] for column in (times, *prices)]
 
     def _without_jitter(self, batch: Batch, own: list[float]) -> list[float]:
-        """Returns the trade times with slight disorder clamped away. Raises FaultError for a second or more."""
+        """Gives an out-of-order trade the previous trade's time. Raises FaultError if it is 1 s or more off."""
         times, before = self._reached + own, len(self._reached)
         is_falling = self.direction < 0
         if times != sorted(times, reverse=is_falling):
@@ -252,7 +251,8 @@ class Table:
                     raise several_markets(fault, self.columns.symbol, text_of(self.symbol))
 
     def _check_left_out(self, batch: Batch, times: list[float], prices: list[float]) -> None:
-        """Checks the unused columns, including the previous batch's last rows: a new market may start in between."""
+        """Raises FaultError if an unused column shows that the file mixes markets, or holds the time of day."""
+        # Include the previous batch's last rows, in case the market changes exactly between two batches.
         tail, old_times, old_prices = self._tail
         batch = batch._replace(numbers=[*tail.numbers, *batch.numbers], rows=[*tail.rows, *batch.rows])
         times, prices = old_times + times, old_prices + prices

@@ -20,7 +20,7 @@ from raftbook.formats.price_files.batches import shown, text_of
 from raftbook.formats.price_files.day_or_month import full_year, has_day_first, has_year_first
 
 _EARLIEST_S: Final = 3e8
-"""The earliest accepted Unix time, in 1979. A lower bound would let the date 202105191200 pass as milliseconds."""
+"""The earliest accepted Unix time, in 1979. It keeps the date 202105191200 from being read as milliseconds (1976)."""
 _LATEST_S: Final = 1e10
 _UNITS: Final = (1, 1e3, 1e6, 1e9)
 _DIGITS_OF_SECONDS: Final = 10
@@ -137,7 +137,6 @@ def is_time_of_day(text: str) -> bool:
 
 
 def joined(date: str, time_of_day: str) -> str:
-    """Joins a date and a time of day from separate columns."""
     return f"{_MIDNIGHT.sub('', date)} {_clock(time_of_day)}"
 
 
@@ -282,7 +281,7 @@ class TimeReader:
 
     def _has_year_first(self, text: str) -> bool:
         if self._is_year_first is None:
-            # A year of four digits, or a first number of one digit, shows that the year is last.
+            # The year can be first only if the first and last numbers are equally long. Else month 0 rules it out.
             self._is_year_first = has_year_first(
                 (int(one["one"]), int(one["other"]) * (len(one["one"]) == len(one["year"])), int(one["year"]))
                 for one in self._matches()
@@ -304,9 +303,9 @@ class TimeReader:
         return self._is_day_first
 
     def _dates(self) -> Iterator[tuple[int, int, int]]:
-        """Yields (year, first number, second number) per date. If all dates use dots, adds one that forces day-first.
+        """Yields (year, first number, second number) per date. If all dates use dots, adds 31.1.1970 to mean day first.
 
-        All must use dots, since a German spreadsheet turns the US date 04/05/2024 into 04.05.2024 but keeps 04/13/2024.
+        Some dots are not enough: a German spreadsheet turns the US date 04/05/2024 into 04.05.2024, but not 04/13/2024.
         """
         is_dotted = True
         for match in self._matches():
@@ -321,7 +320,6 @@ def _year(digits: str) -> int:
 
 
 def _month(text: str) -> int:
-    """Returns a month's number, or 0 for a word that is not a month."""
     if text.isdigit():
         return int(text)
     name = anyascii(text).lower()
