@@ -42,13 +42,14 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     founding = [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in config.nodes), *config.founding_commands]
     # The simulated traders provide all liquidity, so they get no account limits.
     founding += [*config.founding_limits, *(SetAccountLimits(account, 0, 0) for account in TRADERS)]
-    for node in config.nodes:  # Log the signing keys now, so that a reset keeps the list of voters.
+    # Put the signing keys into the snapshot now. Otherwise the list of voters would change after each reset.
+    for node in config.nodes:
         with closing(FileDisk(config.node_folder(node.id, folder), "os")) as disk:
             founding.append(node.to_command()._replace(signing_key=signer_of(disk, node.id).logged_key))
     results = [_accepted(_apply(state, earliest(now), founding))]
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
-    # Keep few closed orders of the generated past, since each sandbox reset would load them. The engine remembers
-    # at most KEPT_IN_ALL * `kept` transfer ids, so `kept` must be large enough for the deposits made so far.
+    # Keep few closed orders, since every reset loads them. But `kept` also limits the remembered transfer ids, to
+    # KEPT_IN_ALL * `kept`, so it must be large enough for the deposits made so far.
     exchange.registry.closed.kept = len(exchange.funds.queue or ()) // KEPT_IN_ALL + 1 + len(plan.pairs)
     histories = [config.node_folder(node.id, folder) / HISTORY_PATH for node in config.nodes]
     for history in histories:

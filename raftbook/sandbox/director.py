@@ -210,7 +210,7 @@ class Director:
                 return {"symbol": symbol, "price": f"{Decimal(text):.{instrument.price_decimals}f}"}
 
     async def _move(self, symbol: str, price: float) -> None:
-        """Moves the price, and related symbols to keep cross rates. Ends its playback, and pauses the traders."""
+        """Moves the symbol's price and its cross rates. Stops its recorded prices, and delays the traders by a step."""
         index = await self._nodes.call_one("move", symbol, price)
         self._playbacks.pop(symbol, None)
         for other, wanted in self._prices.move(symbol, price).items():
@@ -266,7 +266,6 @@ class Director:
         return {"faults": []}
 
     async def kill_leader(self, down_s: float | None = None, asked_at: str = "") -> str:
-        """Kills the leader, schedules its restart, and returns its id."""
         if len(self.urls) == 1:
             raise ProblemError(409, "one_node", "this sandbox has one node; start it with --nodes 3 to kill leaders")
         async with self._lock:
@@ -281,7 +280,6 @@ class Director:
         return leader
 
     async def _partition(self, seconds: float | None) -> str:
-        """Cuts the leader off from the other nodes, and returns its id."""
         if len(self.urls) < 3:
             detail = "a partition needs three nodes, so that two can trade on; start the sandbox with --nodes 3"
             raise ProblemError(409, "one_node" if len(self.urls) == 1 else "majority_needed", detail)
@@ -323,7 +321,7 @@ class Director:
         await self._nodes.start(node_id)
         await self._open(node_id, beginning=None)
         narrator.info("%s is running again", node_id)
-        # A fault may have been added while the node opened its folder.
+        # Tell the restarted node whether faults are pending: it missed any that were added while it started.
         await self._nodes.call([node_id], "expect_faults", bool(self._faults.waiting(time.monotonic())))
 
     async def _bring_back(self) -> None:

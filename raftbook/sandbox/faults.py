@@ -111,7 +111,7 @@ class Fault(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Visitor(msgspec.Struct):
-    """The request attributes that faults match on. A WebSocket API request uses its HTTP twin's path and method."""
+    """What faults match on in a request. A WebSocket API request has the path and method of its HTTP equivalent."""
 
     path: str
     method: str
@@ -160,8 +160,8 @@ class Faults:
     def take(self, visitor: Visitor, now: float) -> Fault | None:
         """Returns the fault for this request, if any, and counts one use of it.
 
-        `lagging_reads` is never used up, nor is `clock` by an unsigned request. These apply only if no other fault
-        does.
+        Two cases use up nothing: `lagging_reads`, and `clock` on an unsigned request. Such a fault is returned only if
+        no other fault matches.
         """
         lasting = None
         for one in self._current(now):

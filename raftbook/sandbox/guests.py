@@ -94,7 +94,8 @@ class Guests:
     async def join(self, symbols: Sequence[str], price: Decimal | None, quantity: Decimal | None) -> None:
         """Checks the symbols, price, quantity and accounts, and enters no order. Raises a RaftbookError."""
         for symbol in symbols:
-            listed = await self._instruments(symbol) or await self._instruments(None)  # All, to suggest a name.
+            # If the symbol is unknown, fetch all instruments, so that the error can suggest a similar name.
+            listed = await self._instruments(symbol) or await self._instruments(None)
             check_symbol(symbol, listed)
             instrument = instrument_from(listed[symbol])
             if listed[symbol]["status"] == TradingStatus.ENDED.label:
@@ -158,7 +159,7 @@ class Guests:
         await self._guard()
         orders = await client.orders(account=self._accounts[0], symbol=symbol, **self._fresh())
         holdings = {account: await self._holdings(account, instrument) for account in self._accounts}
-        book["log_index"] = client.log_index  # Order ids contain this index, which grows in every step.
+        book["log_index"] = client.log_index  # Client order ids contain this index, so each step gets new ids.
         view = ClientView(
             instrument,
             book,
@@ -189,7 +190,8 @@ class Guests:
             async with asyncio.timeout(GUARD_S):
                 reports = [await client.cancel_all(maker, symbol=symbol) for symbol in self._markets]
                 is_done = all(one["status"] == "accepted" or one["reason"] == "instrument_ended" for one in reports)
-                await client.cancel_after(maker, 0 if is_done else 1)  # This also works if the market is closed.
+                # Turn the timer off, or let it cancel the remaining quotes in 1 s, which works even in a closed market.
+                await client.cancel_after(maker, 0 if is_done else 1)
         except (RaftbookError, TimeoutError) as error:
             cause = str(error) or "the cluster does not answer"
             self._on_trouble(f"the quotes could not be canceled ({cause}); the exchange does it within {GUARD_S} s")
@@ -228,7 +230,7 @@ class Guests:
 
 
 def _price_of(trade: Trade, instrument: Instrument) -> int:
-    """Returns the trade's price, at least one tick above the floor, since prices move by percentages."""
+    """Returns the trade's price in integer units, but at least one tick: a price of 0 cannot move by a percentage."""
     return max(instrument.tick_size, price_from(trade["price"], instrument))
 
 

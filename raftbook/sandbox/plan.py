@@ -180,7 +180,7 @@ def _nodes(options: Options) -> tuple[NodeConfig, ...]:
 def _recordings(
     options: Options, symbols: Sequence[str], wanted: Sequence[str], folder: Path, *, may_add: bool
 ) -> tuple[dict[str, Recording], dict[AddInstrument, SymbolRules]]:
-    """Reads the `--prices` files. Returns ({symbol: recording}, {new instrument: rules}); new ones need `may_add`."""
+    """Reads the `--prices` files. Returns (recordings by symbol, the instruments to add for them if `may_add`)."""
     added: dict[AddInstrument, SymbolRules] = {}
     recordings: dict[str, Recording] = {}
     for number, text in enumerate(options.prices):
@@ -220,7 +220,7 @@ def _check_pairs(pairs: dict[str, Pair], recordings: dict[str, Recording]) -> No
         if symbol not in pairs:
             raise ConfigError(f"--prices is for {symbol}, which has no assets or is not in --symbols; add it there")
         for currency in sorted(recording.currencies):
-            # Prices in USD may be played in USDC.
+            # Currencies with the same sign are interchangeable: a file in USD suits a symbol quoted in USDC.
             if not (fits(currency, pairs[symbol].quote) or fits(sign_of(currency), pairs[symbol].quote)):
                 raise ConfigError(
                     f"the prices for {symbol} are in {currency}, which does not fit {pairs[symbol].quote}; raftbook "

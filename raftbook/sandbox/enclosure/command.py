@@ -137,7 +137,8 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Ca
                 for orphan in _children() - own_children - {process.pid}:
                     os.waitpid(orphan, os.WNOHANG)
             elif received.si_code <= 0 or (received.si_signo == signal.SIGHUP and os.getsid(0) == os.getpid()):
-                # Forward the signal. The terminal sends its own to the command, except a session leader's SIGHUP.
+                # Forward signals from other processes. Terminal signals such as Ctrl-C reach the command directly,
+                # except for SIGHUP, which goes only to this process if it is the session leader.
                 process.send_signal(received.si_signo)
         return code if code >= 0 else _BY_SIGNAL - code
     finally:
@@ -153,7 +154,7 @@ def run_command(command: Sequence[str], environment: Mapping[str, str], tell: Ca
 def _children() -> set[int]:
     found = set()
     for status in Path("/proc").glob("[0-9]*/stat"):
-        with contextlib.suppress(OSError):  # The process has ended.
+        with contextlib.suppress(OSError):
             if int(status.read_bytes().rpartition(b")")[2].split()[1]) == os.getpid():
                 found.add(int(status.parent.name))
     return found

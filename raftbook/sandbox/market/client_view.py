@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _LEVELS: Final = 10
 _QUOTES_IN_MONEY: Final = 50
-"""A typical quote uses one part in this many of the funds that are available for its side."""
+"""The funds available for one side are divided by this to get the size of a typical quote."""
 _MOST_GROWTH: Final = 1.5
 _USUAL_LOTS: Final = 100
 """The size of a typical quote, in lots, if the instrument has no assets and so needs no funds."""
@@ -109,7 +109,8 @@ class ClientView:
         if account != self.maker and self._first_size:
             offered = self.best_of_users(Side.SELL if side is Side.BUY else Side.BUY)
             if offered is not None and SIGN[side] * (price - offered) >= 0:
-                wanted = min(wanted, self._first_size)  # Fill a user's order slowly, so the price can follow.
+                # Take a user's order in small parts, so that the price has time to react to it.
+                wanted = min(wanted, self._first_size)
         if instrument.quote_asset is None:
             return allowed_quantity(wanted, price, instrument)
         cost, left = self._cost(side, price), self._left[account]
@@ -140,11 +141,10 @@ class ClientView:
         return min(size, (instrument.max_position or MAX_INTEGER) / _LEVELS)
 
     def _asset(self, side: Side) -> str:
-        """Returns the asset that an order of this side spends."""
         return (self.instrument.base_asset if side is Side.SELL else None) or self.instrument.quote_asset or ""
 
     def _cost(self, side: Side, price: int) -> int:
-        """Returns the cost of one unit with its fee, times `MOST_FEE`, in notional units or in the base asset."""
+        """Returns what one unit of quantity costs with fees, in the asset that it spends, scaled by `MOST_FEE`."""
         instrument = self.instrument
         fee = max(0, instrument.maker_fee or 0, instrument.taker_fee or 0)
         if instrument.is_contract:

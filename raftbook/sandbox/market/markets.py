@@ -26,7 +26,7 @@ _LEAST_SUPPLY_DOLLARS: Final = 5 * 10**8
 _NO_LIMIT: Final = Decimal(9_000_000_000)
 """The value for "no upper limit" in a symbol made for recorded prices. Some clients cannot read larger numbers."""
 _MOST_DIGITS: Final = 5
-"""A symbol made for recorded prices gets a `maxQty` worth at least 10**5 of its quote asset.
+"""A symbol created for a price file gets a `maxQty` that is worth at least 10**_MOST_DIGITS of its quote asset.
 
 Binance's API refuses a `quantity` above about 92 billion even if `maxQty` is larger. /v1 has no such limit.
 """
@@ -207,7 +207,7 @@ def values_of(pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> dict[st
 def fit_values(values: dict[str, float], pairs: Mapping[str, Pair], prices: Mapping[str, float]) -> None:
     """Changes the assets' dollar `values` so that these symbols have these prices.
 
-    It adjusts the base asset, or the quote asset if the base is already fitted or is a dollar priced in a non-dollar.
+    Usually the base asset changes. The quote changes if an earlier symbol fixed the base, or in a pair like USDT/TRY.
     """
     fitted: set[str] = set()
     for symbol in sorted(prices, key=lambda symbol: pairs[symbol].quote not in CURRENCIES):

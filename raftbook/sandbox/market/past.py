@@ -28,7 +28,7 @@ _TRADED_CANDLES: Final = 1_100
 """How many of the newest candles get their trades from the engine. They cover the 24-hour ticker's window."""
 _TRADES_OF_CANDLE: Final = 4
 _DOLLARS_PER_S: Final = (40, 500)
-"""Dollars per second in each of a candle's four trades: a base rate, and an extra that fades with age."""
+"""A past trade's size, in dollars per second of its candle: (base amount, extra amount for recent trades)."""
 _GROWTH_NS: Final = 10 * 86_400 * _NS
 _ENTRIES_BETWEEN_TRANSFERS: Final = 16
 
@@ -90,7 +90,7 @@ def _usual_move(length_s: int) -> float:
 
 
 def _backwards(prices: Prices, draw: Random, now: int) -> Iterator[tuple[int, int, dict[str, float]]]:
-    """Yields (time in ns, candle length in s, prices), newest first. Each candle gives close, two extremes, open."""
+    """Yields (time in ns, candle length in s, prices), newest first, four per candle: close, both extremes, open."""
     now_s = now // _NS
     end_s = now_s // 60 * 60 + 60
     for place, (length_s, candles) in enumerate(_CANDLES):

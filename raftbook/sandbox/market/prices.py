@@ -27,7 +27,7 @@ _WIDEST_MOVE: Final = 1_000
 _MOST_POINTS: Final = 16
 """If more recorded prices than this are due at once, only the gaps, the extremes and the last price are traded."""
 _TINY_GAP: Final = 0.001
-"""A price gap below this fraction may be skipped in fast playback. The quotes at a candle's open reach further."""
+"""Fast playback may treat a price jump below this fraction as a normal move, since the quotes span more than that."""
 _MOST_MOVES: Final = 32
 """The most price moves that one `Playback.advance` returns. The rest of the recording waits for the next call."""
 
@@ -122,7 +122,7 @@ class Playback:
 
 
 def _thinned(moves: list[Move]) -> Iterator[Move]:
-    """Thins price moves to the gaps, and the low, high and last between gaps. Drops tiny gaps within that range."""
+    """Keeps only the gaps, and the low, high and last price between two gaps. A tiny gap may count as a normal move."""
     stretches: list[list[Move]] = []
     for move in moves:
         prices = [one.price for one in stretches[-1]] if stretches else []

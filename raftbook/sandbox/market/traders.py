@@ -41,7 +41,7 @@ _LEVELS: Final = 28
 _FEWEST_LEVELS: Final = 20
 """If users' trades leave fewer quotes than this on a side, the maker adds quotes at once."""
 _EXACT_ROUNDS: Final = 100
-"""For this many rounds, a price move pauses at every user order's price. Later, only at stops and list orders."""
+"""A price move goes in rounds. The first this many pause at every user order; later ones only at stops and lists."""
 _STOP_ROUNDS: Final = 800
 """After this many rounds, a price move no longer pauses at the price of any user order."""
 _MOST_ROUNDS: Final = 1_000
@@ -129,7 +129,7 @@ class Traders:
                 yield [*orders.transfers(), *orders.beyond_band(commands, target, last)]
                 continue
             if not number and book.has_stops and orders.has_quotes_beyond(last):
-                # A refill moved the quotes past the last price. Requote, or trades would skip the stops in between.
+                # The quotes are past the last price. Move them back first, or the next trade would jump over stops.
                 yield orders.step(last, None)
                 continue
             price = step_towards(last, target, book.instrument)
@@ -145,7 +145,10 @@ class Traders:
 
 
 def _since_last_step(newest_first: Iterator[Trade]) -> Iterator[Trade]:
-    """Yields the trades back to and including the taker's last order. Skips that order's fills if it set the price."""
+    """Yields the trades, newest first, back to and including the simulated taker's last order.
+
+    If that order ended a price move, only its last fill is included.
+    """
     for trade in newest_first:
         yield trade
         if trade.taker_account == TAKER:
@@ -175,7 +178,7 @@ class _ExchangeView:
         self._notional_of_dollar = 10**notional_decimals / values[instrument.quote_asset]
 
     def quantity(self, account: str, side: Side, price: int, dollars: float) -> int:
-        """Returns a quantity worth at most `dollars` of either asset at initial values, so funds last at any price."""
+        """Returns a quantity that costs neither side over `dollars` at initial values, so funds last at any price."""
         del account, side
         wanted = int(dollars * min(self._quantity_of_dollar, self._notional_of_dollar / price))
         if limit := self.instrument.max_position:
@@ -218,7 +221,7 @@ class Orders(Quoting):
         quantity = self._view.quantity(MAKER, side, price, TRADE_DOLLARS * self._random.lognormvariate(0, 1))
         commands = self.cancels(side, price, is_taken=True)
         if self._book.has_stops or self._book.inactive:
-            # Requote the other side only after the orders on the way are taken. Its old quotes stay until then.
+            # Take the orders short of `price` first. Only then move the opposite quotes, and make the last trade.
             before = price + SIGN[side] * self._instrument.tick_size
             on_the_way = self.within(side, before)
             commands += [*self.quotes(side, price), *self._takes(other, before, on_the_way)]
@@ -237,7 +240,7 @@ class Orders(Quoting):
             if of_users is None or SIGN[side] * (of_users - best) > 0:
                 commands += self.quotes(side, price)
                 continue
-            # These fills can trigger stops before this side is quoted. So oversize the order, to give them liquidity.
+            # Filling the users' orders may trigger stops while this side has no quotes. Add quantity for those stops.
             quantity = self.within(other, best) + self.quantity(side, best, _LEVELS * LEVEL_DOLLARS)
             order = self.order(MAKER, side, best, allowed_quantity(quantity, best, self._instrument))
             cancel = CancelOrder(MAKER, None, order.client_order_id)
@@ -256,7 +259,7 @@ class Orders(Quoting):
         """Returns taker orders for `quantity`, split into several if the instrument limits the order size."""
         commands: list[Command] = []
         if limit := self._instrument.max_position:
-            quantity = min(quantity, max(1, limit // 2))  # The next round takes more.
+            quantity = min(quantity, max(1, limit // 2))  # Stay within the limit. The rest is left to later calls.
         while quantity > 0 and len(commands) < _MOST_ROUNDS:
             part = allowed_quantity(quantity, price, self._instrument)
             commands.append(self.order(TAKER, side, price, part))
@@ -319,7 +322,7 @@ class Orders(Quoting):
         return commands
 
     def _within_position_limit(self) -> Iterator[Command]:
-        """Moves large balances to a reserve account, as `max_position` would block buys. The traders sell on credit."""
+        """Parks the traders' base asset in a reserve account, so `max_position` allows buys. Sales use credit."""
         asset, limit = self._instrument.base_asset, self._instrument.max_position
         if asset is None or limit is None:
             return

@@ -59,7 +59,8 @@ class Calls:
         self._service = service
         self._desk = _Desk(service)
         self._desk.slices.may_fork = False  # Never fork the user's process. Blocking the loop is harmless here.
-        self._desk.stale_notices.may_go_stale = False  # Its timer would keep firing during a wait on an idle feed.
+        # Turn off the stale-feed check: its timer would keep firing while a call waits on an idle feed.
+        self._desk.stale_notices.may_go_stale = False
         router = door_of_node(self._desk, service).app
         assert isinstance(router, Router)
         self._router = router

@@ -19,7 +19,7 @@ from raftbook.client.blocking import Runner
 _T = TypeVar("_T")
 
 LONGEST_WAIT_S: Final = 120.0
-"""The loop time after which a call times out. Such a call waits for an event that only the caller could cause."""
+"""A call raises TimeoutError after this many simulated seconds. Nothing outside the loop can end its wait."""
 
 
 class _Loop(asyncio.BaseEventLoop):

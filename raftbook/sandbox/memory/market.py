@@ -52,7 +52,7 @@ class Market:
             service.execute(commands, _ORIGIN)
 
     def steps_between(self, began_at: int, until_ns: int) -> Iterator[int]:
-        """Yields the times at which the traders act. Without a fixed step, that is 4 in a minute, or 30 in an hour."""
+        """Yields the times of the traders' steps. By default, a minute's advance has 4 steps, and an hour's has 30."""
         if self._step_ns is not None:
             yield from range(self._stepped_at + self._step_ns, until_ns + 1, self._step_ns)
         elif until_ns - self._stepped_at >= _STEP_NS and until_ns > began_at:

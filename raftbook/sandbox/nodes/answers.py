@@ -23,13 +23,11 @@ _MICROSECONDS_FROM: Final = 10**14
 
 
 def problem_for(fault: Fault) -> ProblemError:
-    """Returns the error with which /v1 answers under this fault."""
     is_limit = fault.kind in ("rate_limit", "ban")
     return ProblemError(*_PROBLEMS[fault.kind], retry_after_s=_retry_after_s(fault) if is_limit else None)
 
 
 def error_for(fault: Fault, now: float) -> BinanceError:
-    """Returns the error with which Binance's API answers under this fault."""
     if isinstance(fault.code, int):
         error = ERRORS[fault.code]
         return BinanceError(error._replace(retry_after_s=_RETRY_AFTER_S if error.status == 429 else None))

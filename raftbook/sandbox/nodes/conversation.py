@@ -38,8 +38,8 @@ Change = Callable[[dict[str, Any]], None]
 class Setting(NamedTuple):
     """The sandbox settings for one WebSocket connection.
 
-    `fault_of` finds a request's fault; it is None if faults do not apply per request. If `may_resume` is false,
-    subscribers get a snapshot, as their sequence may predate a reset. `rules` is None unless Binance's limits apply.
+    `fault_of` returns the fault for a request; it is None if this connection has no per-request faults. `may_resume` is
+    false just after a reset, when old sequence numbers are void. `rules` is None unless Binance's limits apply.
     """
 
     service: SandboxService
@@ -141,7 +141,7 @@ class SandboxConversation:
 
 
 def _visitor_of(name: str) -> Visitor | None:
-    """Describes a /ws-api request for fault matching. Without an HTTP twin, it counts as a GET of its name."""
+    """Describes a /ws-api request as its HTTP equivalent, for fault matching. If it has none, as `GET name`."""
     if (request := REQUESTS_BY_NAME.get(name)) is not None:
         return Visitor(request.path, request.method, request.role is not None)
     own = OWN_REQUESTS.get(name)
@@ -149,11 +149,7 @@ def _visitor_of(name: str) -> Visitor | None:
 
 
 class FaultySocket:
-    """Wraps the socket that the API handler writes to. It can drop events and alter responses (those with an `id`).
-
-    The real socket can wait for only one coroutine at a time. While `works` is a list, `hold` adds the handler's
-    coroutines to that list, and the caller awaits them.
-    """
+    """Wraps the socket that the API handler writes to. It can drop events and alter responses (those with an `id`)."""
 
     def __init__(self, socket: Socket) -> None:
         self._socket = socket
@@ -167,6 +163,11 @@ class FaultySocket:
         return getattr(self._socket, name)
 
     def hold(self, work: Coroutine[None, None, None]) -> None:
+        """Runs `work` before the next message is handled.
+
+        The real socket runs only one such coroutine at a time. If `SandboxConversation` already has one running, it
+        sets `self.works` to a list, and awaits the coroutines that are collected there.
+        """
         if self.works is None:
             self._socket.hold(work)
         else:

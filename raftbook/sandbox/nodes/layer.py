@@ -46,7 +46,7 @@ _HAS_FAULT: Final = "raftbook.has_fault"
 """The ASGI scope key that marks a request as rejected by a fault before routing."""
 _RESETS_HEADER: Final = b"raftbook-sandbox"
 _RECONNECT_S: Final = 10.0
-"""For this long after a reset has closed WebSockets, subscribers get a snapshot and cannot resume."""
+"""For this long after a reset, a feed subscriber gets a new snapshot, even if it asks to resume at a sequence."""
 _LAST_ANSWERS_S: Final = 0.1
 """A ban closes connections after this delay, so that the request that caused the ban still gets its 418."""
 _MOST_TOLD_BYTES: Final = 300
@@ -96,7 +96,6 @@ class Layer:
             request.cancel()
 
     def disconnect(self, path: str) -> None:
-        """Ends the WebSockets whose path ends with `path`."""
         for socket, own_path in [*self._sockets.items()]:
             if own_path.endswith(path):
                 socket.end(GOING_AWAY, "the sandbox closes this connection on request")

@@ -161,7 +161,7 @@ class Node:
         return pushed, len(commands)
 
     async def move(self, symbol: str, price: float, is_gap: bool = False) -> int:
-        """Moves the price by trades. Returns the log index at which the last trade has this price."""
+        """Trades until the symbol's last price is `price`. Returns the log index after those trades."""
         service = self._service
         if len(self._config.nodes) > 1:
             await service.submissions.barrier(timeout_s=WAIT_S)  # An order may have come in at another node just now.

@@ -32,7 +32,10 @@ WAIT_S: Final = 6.0
 _REFUSALS_KEPT: Final = 20
 
 clock_ahead_ns: Final[ContextVar[Sequence[int]]] = ContextVar("clock_ahead_ns", default=())
-"""The current request's clock offset, from a `clock` fault. It is a list, so that timers can see it emptied later."""
+"""The offset that a `clock` fault adds to the time during the current request, as a list of at most one number.
+
+Timers inherit the request's context, so the list is emptied afterwards to give them the true time.
+"""
 
 
 class SandboxSubmissions(Submissions):
@@ -97,7 +100,7 @@ class SandboxSubmissions(Submissions):
         super().enter(commands, on_reports)
 
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand], batch_of: str | None = None) -> None:
-        """Enters new accounts' deposits before their commands. One origin's commands are executed in order."""
+        """Submits play money for new accounts. No wait is needed: it executes before this node's later commands."""
         if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
             self.take(deposits, self._member.encoded(deposits), batch_of)
 
@@ -146,7 +149,7 @@ class SandboxService(NodeService):
 
     @property
     def log_time_now(self) -> int:
-        """The time that the APIs see, shifted by any `clock` fault. The real log time is not, as it cannot go back."""
+        """The time that the APIs see, shifted by any `clock` fault. The log keeps the true time, to stay monotonic."""
         return super().log_time_now + sum(clock_ahead_ns.get())
 
     async def submit_own(self, commands: Sequence[Command]) -> bool:

@@ -33,7 +33,6 @@ def _text(amount: Decimal) -> str:
 
 
 def _balances(call: Call) -> dict[str, tuple[Decimal, Decimal]]:
-    """Maps each asset to the account's (free, locked) amounts."""
     state = call.reads.state
     known = {one.asset: (one.free, one.held) for one in balances_of(state, call.known_signer.account)}
     amounts = {asset: known.get(asset, (_NOTHING, _NOTHING)) for asset in assets_of(state)}
