@@ -61,7 +61,7 @@ _FILLERS: Final = re.compile(
     r"\((as|e\.?g|optional|required)\b.*\)|[0-9]+|\b(school|university)\b(?=.*(mail|\bid\b))|"
     r"\b(please|enter|what|is|your|s|student|full|legal|preferred|deine?|ihre?|votre|tu)\b"
 )
-"""Filler words in a form's question, such as "please enter your". `School name` and `Email (parent)` keep theirs."""
+"""Matches the words to drop from a form's question to get a column name: "Please enter your name" gives "name"."""
 _ROLES: Final = frozenset({"student", "students", "participant", "person", "player", "member", "teilnehmer"})
 """Role words. They can name the column of people, but also occur in titles and as values of a role column."""
 _LOGINS: Final = ("identifier", "username", "login", "userid", "netid", "githubusername")
@@ -89,7 +89,6 @@ def why_skipped(names: Sequence[str], place: int) -> str:
 
 
 def usual_names(cells: Iterable[str]) -> int:
-    """Returns how many different fields the cells name with a standard column name."""
     return len({*map(usual_field, cells)} - {None})
 
 
@@ -112,7 +111,8 @@ def header(rows: Sequence[Row], named: Named) -> Row | None:
     best, usual = max(rows, key=lambda row: known_names(row.cells, named), default=None), usual_header(rows)
     if best is None or not (fit := known_names(best.cells, named)):
         return None
-    if usual is None or fit > known_names(best.cells, ()):  # The user has named one of its cells.
+    # Take `best` if no row has standard names, or if `best` has a column name that the user gave in `--column`.
+    if usual is None or fit > known_names(best.cells, ()):
         return best
     fits_better = fit > known_names(usual.cells, named)
     if best.number > usual.number:
@@ -126,7 +126,7 @@ def _may_be_title(row: Row) -> bool:
 
 
 def _is_name(rows: Sequence[Row], field: str, number: str) -> bool:
-    """Whether a number given in `--column` is a header cell (pandas writes 0, 1, 2), and not a value in the data."""
+    """Whether the 2 of `--column name=2` occurs in the file as a column name (pandas writes 0, 1, 2), not as data."""
     row = next((row for row in rows if number in row.cells), None)
     below = [one.cell(row.cells.index(number)) for one in rows if one.number > row.number] if row else []
     if field not in (*_OF_NAMES, "email"):
@@ -278,7 +278,6 @@ class Columns:
         return self._counts[place][row.cell(place)] >= _FEWEST_ALIKE
 
     def _values(self, place: int) -> dict[int, str]:
-        """Returns the column's non-placeholder cells, by line number."""
         if place not in self._filled:
             self._filled[place] = {
                 row.number: cell
@@ -294,7 +293,6 @@ class Columns:
         return bool(values) and not is_alike
 
     def _lines(self, places: Iterable[int | None]) -> set[int]:
-        """Returns the numbers of the lines that have a value in one of these columns."""
         return {line for place in places if place is not None for line in self._values(place)}
 
     def _free(self) -> list[int]:
@@ -314,7 +312,7 @@ class Columns:
         if field == "account":
             found = [place for place in found if any(row.cell(place) for row in self._all_rows)]
         else:
-            # A column of equal values may still count: a family shares a last name, or one person is repeated.
+            # Some columns count even if all values are equal, as with a family's last name or one repeated person.
             has_names = any(self._tells(self.places[one]) for one in _OF_NAMES if one in self.places)
             may_repeat = field in ("first", "last") or has_names == (field == "name")
             found = [place for place in found if (self._values(place) if may_repeat else self._tells(place))]
@@ -328,7 +326,7 @@ class Columns:
         return [] if field in self._closed else [place for place in found if self._tells(place)]
 
     def _take_better_names(self) -> None:
-        """Prefers a form's "Your name?" column if it is fuller. The built-in Name column is empty without a login."""
+        """Uses a form's "Your name?" column if it has more values than `Name`, which is filled only on login."""
         asked = {field: found for field in _OF_NAMES if (found := self._asked_for(field))}
         lines = self._lines(place for found in asked.values() for place in found)
         if self._closed.isdisjoint(_OF_NAMES) and len(lines) > len(self._lines(map(self.places.get, _OF_NAMES))):

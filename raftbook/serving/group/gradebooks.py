@@ -25,7 +25,7 @@ _PATTERNS: Final = {kind: re.compile(labels) for kind, labels in _LABELS.items()
 
 
 def _kind(text: str) -> str:
-    if text.strip().lower() == "weight":  # The patterns ignore digits, but weight1 may be a person.
+    if text.strip().lower() == "weight":  # Match it exactly: the patterns ignore digits, so would match weight1.
         return POINTS
     words = " ".join(re.findall("[a-z]+", anyascii(text).lower()))
     return next((kind for kind, pattern in _PATTERNS.items() if pattern.fullmatch(words)), "")
