@@ -61,7 +61,7 @@ RANGES_NAMED: Final = 20
 MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
 ROW_VALID_FOR_S: Final = 60
-"""The default time limit of a file's commands; it outlasts a short outage. Not for pipes, which may carry quotes."""
+"""A file's commands are valid this long by default, to outlast a short outage. Not for pipes: quotes go stale."""
 ACCOUNT_RETRY_S: Final = 60.0
 """How long to retry the lookup of the API key's account when reading a pipe. Orders are retried for just as long."""
 _DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend", "refund_question")
@@ -188,13 +188,13 @@ class BulkSubmission:
         self._has_entered = False
         """Whether this run entered an order. Resending the whole file under new ids would enter that order twice."""
         self._batch_helps = False
-        """Whether a repeated order has an id derived from the file. Another --batch would change that id."""
+        """Whether a duplicate order has a generated client id, so that a new --batch name would enter it again."""
         self._unknown_symbols: dict[str, str | None] = {}
         """Maps each unknown symbol to a hint for the user, or to None."""
         self._refused_again = 0
         """The number of resent orders for which the exchange repeated its earlier rejection."""
         self._own_copies = 0
-        """The number of orders reported as duplicates that this run's own retries may have caused."""
+        """The number of orders that this run resent and that came back as duplicates, perhaps of its first try."""
         self._is_pipe = is_pipe
         self._commands = commands
         self._write = write
@@ -202,11 +202,9 @@ class BulkSubmission:
         self._unanswered: deque[FileCommand | Json] = deque()
         """Unanswered commands, and the rejections to print after them, in line order."""
         self._line = 0
-        """The number of the last line read."""
         self._started_at = time.monotonic()
 
     async def run(self, client: RaftbookClient, advance: Callable[[], None]) -> None:
-        """Submits all commands. Calls `advance` after each report."""
         async for _, report in client.pipeline(self._documents()):
             self._answer_refused()
             command = self._unanswered.popleft()
@@ -220,12 +218,10 @@ class BulkSubmission:
 
     @property
     def under_way(self) -> list[FileCommand]:
-        """The commands that the client has taken and not answered yet."""
         return [command for command in self._unanswered if isinstance(command, FileCommand)]
 
     @property
     def next_line(self) -> int:
-        """The first line without an answer."""
         return self.under_way[0].line if self.under_way else self._line + 1
 
     @property
@@ -258,7 +254,7 @@ class BulkSubmission:
         return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
 
     def warning_of_repeats(self, from_line: int) -> str:
-        """Returns a warning that names the repeated lines if this run also entered new orders, else ""."""
+        """Returns a warning that lists the lines skipped as duplicates. Empty unless other lines were entered."""
         if not (self._repeated and self._has_entered):
             return ""
         named = self._repeated_lines[:RANGES_NAMED]
@@ -342,7 +338,7 @@ class BulkSubmission:
         if command.order_key is not None:
             self._lost_answers.answer(command.client_id)
         if command.document["op"] in ("new_list", "replace") and report["status"] == "accepted":
-            tell_warning(report, command.line)  # The summary and the exit code do not show this warning.
+            tell_warning(report, command.line)  # Print it now: the summary and the exit code omit it.
         if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:
             self._unknown_symbols.setdefault(str(report["events"][0]["symbol"]))
 
@@ -451,7 +447,7 @@ LOCK_WAIT_S: Final = 30.0
 
 
 class LostOrder(msgspec.Struct):
-    """An unanswered order. Equal orders have the same `key` (order_file.py). `lost_at` is in Unix seconds."""
+    """An unanswered order. `key` is a hash of the order's fields. `lost_at` is in Unix seconds."""
 
     key: int
     lost_at: float

@@ -84,7 +84,6 @@ class MarketView(NamedTuple):
 
     @property
     def log_index(self) -> int:
-        """The log index of the oldest book."""
         return min((int(book["log_index"]) for book in self.books.values()), default=0)
 
 
@@ -200,7 +199,8 @@ def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in others))
     settled = [one for one in view.instruments if "settlement_price" in one]
     execute(exchange, *(Settle(one["symbol"], _number(one["settlement_price"])) for one in settled))
-    for balance in view.balances:  # Copy the node's holds: before 0.7.0, it does not show each order's fee rates.
+    # Copy the held amounts instead of computing them: nodes before 0.7.0 do not report each order's fee rates.
+    for balance in view.balances:
         held = _units(balance["held"], exchange.assets[balance["asset"]].decimals)
         exchange.registry.account(balance["account"]).balance(balance["asset"]).held = held
     return exchange
@@ -221,7 +221,8 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
         if (one["status"] == OrderStatus.OPEN.label and "price" in one) == (order_id in shown)
     }
     _link(exchange, orders.values())
-    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])  # Differs from own accounts.
+    # One made-up account owns all other traders' orders. Its name cannot equal that of any of our accounts.
+    others = "-".join(["others", *sorted({one["account"] for one in view.orders})])
     for order_id, row in shown.items():
         if order_id not in orders:
             names = {"client_order_id": str(order_id), "account": others}
@@ -247,7 +248,8 @@ def _add_orders(exchange: Exchange, view: MarketView) -> None:
     for one in view.instruments:
         book = exchange.books[one["symbol"]]
         if book.has_stops and view.feature_level >= BROKEN_TRADES_LEVEL and one["status"] in ("trading", "auction"):
-            # Do not trigger stops before the next trade: they have seen the last price, or a correction paused them.
+            # Do not check the stop orders until the next trade. Either the node has already checked them against the
+            # last price, or it has suspended them after a trade correction.
             book.has_broken_trades, book.new_stops = True, {}
 
 
@@ -271,9 +273,10 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
         book.side_of(order.side).unpriced.append(order)
     elif "trailing_since" in json:
         is_buy = order.side == Side.BUY
-        best = MAX_INTEGER if is_buy else 0  # A trailing stop has no best price if its trades were busted.
+        # `best` is the price that the stop trails. It is unset if the trades that the stop followed were busted.
+        best = MAX_INTEGER if is_buy else 0
         if "trigger_price" in json:
-            # Derive the best price from the trigger price. All that fit behave alike, so take the nearest.
+            # Compute `best` from the trigger price. Due to rounding several values may fit; all behave the same.
             scaled = _price(json["trigger_price"], book.instrument) * HUNDRED_PERCENT
             percent = _units(json["trailing_percent"], PERCENT_DECIMALS)
             best = scaled // (HUNDRED_PERCENT + percent) if is_buy else -(scaled // (percent - HUNDRED_PERCENT))
@@ -321,7 +324,6 @@ _NOT_SHOWN: Final = {
     "notional": "0",
     "self_trade_prevention": SelfTradePrevention.NONE.label,
 }
-"""Defaults for the fields that an order's JSON may omit."""
 _WORDS: Final[Mapping[str, Any]] = {
     "side": Side,
     "order_type": OrderType,
@@ -336,7 +338,7 @@ _NUMBERS: Final = [field.name for field in TAIL if isinstance(field.kind, Amount
 
 
 def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = False) -> Order:
-    """Builds the engine's `Order` from its JSON. `is_unsized` marks an exit that took its entry order's quantity."""
+    """Builds an engine `Order` from JSON. `is_unsized`: the order got its quantity from its list's entry order."""
     listing = exchange.books[json["symbol"]].listing
     prices, quantities = listing.price_decimals, listing.quantity_decimals
     row: dict[str, Any] = {**_NOT_SHOWN, **json}
@@ -357,7 +359,8 @@ def _order(json: Mapping[str, Any], exchange: Exchange, *, is_unsized: bool = Fa
     fields = {name: row[name] for name in OrderRow.__struct_fields__ if name in row}
     order = order_of(OrderRow(**fields), OrderRequest(), listing, exchange.registry.account(row["account"]))
     entered = order.terms()
-    # Mark the values that the exchange computed as not entered. The JSON does not show if a peg had a limit price.
+    # Clear a price or quantity that the exchange computed, since the user did not enter it. A pegged order is assumed
+    # to have no limit price, because the JSON does not say.
     if "peg" in json or (order.order_type == OrderType.STOP and order.price != NONE):
         entered.price = NONE
         order.entered = entered

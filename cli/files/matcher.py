@@ -45,7 +45,7 @@ _DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_IN
 
 
 def execute(exchange: Exchange, *commands: Command, timestamp: int = 0) -> list[Execution]:
-    """Executes the commands as the next log entry. The entry may add executions of other origins, such as expiries."""
+    """Executes the commands as the next log entry. The result may also list other executions, such as expiries."""
     run = Run(ORIGIN, exchange.watermarks.get(ORIGIN, 0) + 1, commands)
     return exchange.apply(exchange.log_index + 1, Entry(timestamp, (run,)))
 
@@ -62,7 +62,7 @@ class Matcher:
         self.refused: list[int] = []
         """The numbers of the lines that could not be read."""
         self._order_ids: dict[int, object] = {}
-        """Maps a line number to the exchange's order id, for orders to which the input table gave its own id."""
+        """Maps a line number to the id that the exchange gave its order. Only for tables with their own order ids."""
         self.instrument_events = [event for command in instruments for event in self.execute(command)]
 
     def answer(self, line: Line) -> list[Json]:

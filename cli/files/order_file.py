@@ -39,7 +39,6 @@ LINES_NAMED: Final = 5
 """How many further unreadable lines an error message names after the first."""
 
 MADE_ID_PREFIX: Final = "file-"
-"""The prefix of the client order ids that are generated for a file's orders."""
 
 _UNNAMED: Final = "unnamed"
 _encoder: Final = msgspec.json.Encoder(order="sorted")
@@ -49,7 +48,7 @@ _row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, bool, msgspec.
 
 
 class FileCommand(NamedTuple):
-    """A command ready to send. `order_key` is a hash of its fields, or None if no client id must be generated."""
+    """A command ready to send. `order_key` is a hash of its fields if it needs a generated client id, else None."""
 
     line: int
     document: Json
@@ -62,7 +61,6 @@ class FileCommand(NamedTuple):
 
     @property
     def client_id(self) -> str:
-        """The client id of the order or list. Empty if the command has none."""
         return str(self.document.get(self.id_field, ""))
 
 
@@ -105,7 +103,7 @@ def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
     document = _document_of(line.text or b"")
     if not is_unnamed:
         return FileCommand(line.number, document, None, line.has_empty_account)
-    document.pop(_id_field(document), None)  # The id field may be present, with the value null.
+    document.pop(_id_field(document), None)  # An id of null must hash the same as a missing id.
     key = int.from_bytes(blake2b(_encoder.encode(document), digest_size=8).digest())
     return FileCommand(line.number, document, key, line.has_empty_account)
 
