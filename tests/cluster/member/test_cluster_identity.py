@@ -117,6 +117,19 @@ def test_an_uncommitted_cluster_id_is_discarded_after_a_leader_change():
         assert cluster_id.encode() not in lost
 
 
+def test_a_leader_is_elected_although_only_one_survivor_has_learned_the_cluster_id():
+    with make_cluster() as cluster:
+        first = cluster.wait_for_leader()
+        informed, lagging = cluster.others(first)
+        cluster.wait(lambda: lagging.journal.last_index == 2)
+        cluster.network.cut_off(lagging.node_id, first.node_id)
+        cluster.wait(lambda: informed.member.identity.cluster_id is not None)
+        first.kill()
+        assert ids_of([lagging]) == {None}
+        trade(cluster, 1)
+        assert ids_of([lagging]) == ids_of([informed])
+
+
 def test_a_running_cluster_gets_its_id_when_the_feature_level_is_raised():
     with make_cluster(has_id=False) as cluster:
         trade(cluster, 3)
@@ -160,6 +173,16 @@ def test_a_node_accepts_gossiped_commands_only_from_a_peer_that_knows_the_cluste
         node.member.received(peer.node_id, peer.member.identity.notice)
         node.member.received(peer.node_id, delta)
         assert len(node.member.intake) == 1
+
+
+def test_an_observer_stops_if_the_only_voter_leads_with_another_log_and_no_cluster_id():
+    with make_cluster(1) as cluster:
+        node = cluster.add_node()
+        trade(cluster, 1)
+        node.member.received("n1", ClusterNotice())
+        first_append = AppendEntries(node.raft.term + 1, 0, 0, 0, ((node.raft.term + 1, b"\x01"),))
+        with pytest.raises(LogConflictError):
+            node.member.received("n1", first_append)
 
 
 def test_a_node_with_a_cluster_id_rejects_a_leader_without_one():
@@ -214,8 +237,9 @@ def test_two_wiped_nodes_do_not_overwrite_the_state_of_the_surviving_node(has_id
         assert survivor.state.to_snapshot() == had
 
 
-def test_wiped_nodes_that_reach_a_surviving_member_do_not_bootstrap_a_new_cluster():
-    with make_cluster() as cluster:
+@pytest.mark.parametrize("has_id", [True, False])
+def test_wiped_nodes_that_reach_a_surviving_member_do_not_bootstrap_a_new_cluster(has_id):
+    with make_cluster(has_id=has_id) as cluster:
         trade(cluster, 3)
         empty(*cluster.running[1:])
         cluster.run_for(10.0)

@@ -59,6 +59,7 @@ def test_a_node_with_the_only_copy_of_the_history_needs_extra_free_space_to_acce
 
 def test_a_node_refuses_commands_until_its_disk_reserve_is_restored(space):
     fill(space, free_bytes=300 * MIB, reserve_bytes=RESERVE_BYTES - 1)
+    assert space.missing_bytes == 1
     with pytest.raises(StorageFullError, match="n1 was full, and its reserve has not been restored yet"):
         space.check(OTHERS, VOTERS, is_voter=True)
 

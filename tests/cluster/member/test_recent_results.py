@@ -11,7 +11,7 @@ from raftbook.cluster.member.recent_results import VERSION, decode_recent, encod
 from raftbook.engine import Entry, Run
 from raftbook.records.feed import Feed
 from raftbook.state_machine import StateMachine
-from raftbook.vocabulary.commands import AddInstrument, NewOrder, RaiseLevel
+from raftbook.vocabulary.commands import AddInstrument, NewOrder, RaiseLevel, SetLimits
 from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Touched
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 from tests.engine.dense_flow import DenseFlow
@@ -90,6 +90,18 @@ def test_results_needed_for_order_reports_are_saved_even_if_the_feed_has_dropped
     past = decode_recent(encode_recent(machine, feed.past(), [result, result]), machine)
     assert [one.log_index for one in past.results] == [1, 2]
     assert fields_of(past.results[0]) == fields_of(result)
+
+
+def test_saved_results_keep_the_instrument_as_it_was_before_each_change():
+    machine, feed, first = traded()
+    results = [first]
+    for index in (2, 3, 4):
+        change = SetLimits("ACME", max_open_orders=index)
+        results.append(machine.apply_entry(index, Entry(index, (Run("test", index + 3, [change]),))))
+        feed.apply(results[-1])
+    past = decode_recent(encode_recent(machine, feed.past(), results), machine)
+    assert [one.touched[0].instrument.max_open_orders for one in past.results[1:]] == [2, 3, 4]
+    assert fields_of(past.results) == fields_of(results)
 
 
 def test_saved_results_from_a_different_log_or_format_version_are_refused():

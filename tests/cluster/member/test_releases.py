@@ -1,11 +1,17 @@
-"""Which nodes keep the feature level from being raised."""
+"""Feature levels, and the nodes of older releases."""
 
 from __future__ import annotations
 
 import pytest
 
-from raftbook.cluster.member.releases import BEFORE_LEVELS, why_not
-from raftbook.cluster.replication.network.messages import Release
+from raftbook.cluster.member.releases import BEFORE_LEVELS, check_level, why_not
+from raftbook.cluster.replication.network.messages import CLUSTER_ID_VERSION, ClusterNotice, LogReminder, Release
+from raftbook.errors import NotEnabledError
+from raftbook.vocabulary.commands import RaiseLevel, RemoveNode
+from raftbook.vocabulary.types import Side
+from tests.cluster.member.test_cluster_identity import make_cluster
+from tests.engine.exchanges import limit
+from tests.trials.simulation.test_feature_level import old_cluster
 
 NEW = Release("0.3.0", 3)
 
@@ -23,3 +29,38 @@ NEW = Release("0.3.0", 3)
 def test_a_blocked_feature_level_upgrade_names_the_nodes_and_the_remedy(releases, expected):
     reason = why_not(3, ("n1", "n2", "n3"), releases)
     assert reason is None if expected is None else reason.startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("command", "cause"),
+    [
+        (limit("alice", "a/b", Side.BUY, 100, 1), "this client_order_id"),
+        (limit("alice", "a", Side.BUY, -100, 1), "this command"),
+        (RemoveNode("n2"), "this command"),
+    ],
+)
+def test_a_command_that_needs_a_higher_feature_level_is_refused_with_the_cause(command, cause):
+    with pytest.raises(NotEnabledError, match=f"has feature level 1, but {cause} needs"):
+        check_level(command, 1)
+
+
+def test_an_order_is_taken_while_an_upgraded_cluster_has_yet_to_list_its_nodes():
+    with old_cluster() as cluster:
+        leader = cluster.settle()
+        cluster.run_for(1.0)
+        leader.enter([RaiseLevel(2)])
+        cluster.wait(lambda: leader.member.proposer.lacks_founders)
+        leader.enter([limit("alice", "a", Side.BUY, 100, 1)])
+        cluster.wait(leader.state.exchange.orders)
+
+
+@pytest.mark.parametrize("version", [CLUSTER_ID_VERSION - 1, CLUSTER_ID_VERSION])
+def test_a_peer_that_reconnects_gets_no_message_that_its_protocol_lacks(version):
+    with make_cluster(has_id=False) as cluster:
+        peer, sent = cluster.others(cluster.settle())[0], set()
+        cluster.run_for(1.0)
+        peer.protocol_version = version
+        peer.restart()
+        cluster.network.message_filter = lambda _, to, message: to != peer.machine or not sent.add(type(message))
+        cluster.settle()
+        assert {kind in sent for kind in (ClusterNotice, LogReminder)} == {version == CLUSTER_ID_VERSION}

@@ -11,13 +11,14 @@ from msgspec.structs import replace
 from raftbook.cluster.replication.membership import decode_voters
 from raftbook.cluster.replication.network.messages import AppendEntries, NodeReport
 from raftbook.cluster.replication.ordered_log import RECOVERING, RaftSettings
-from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError, NotEnabledError
+from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError, NotEnabledError, StateDivergedError
 from raftbook.trials.simulation.world import invariants
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
-from tests.trials.simulation.test_full_disks import empty, fill
+from raftbook.vocabulary.types import NEWEST_LEVEL
+from tests.trials.simulation.test_full_disks import empty, fill, hears_that_full
 
 if TYPE_CHECKING:
     from raftbook.trials.simulation.world.node import SimulatedNode
@@ -28,10 +29,10 @@ def add(node_id: str, *, is_voter: bool = False) -> AddNode:
     return AddNode(node_id, f"{node_id}:7101", f"{node_id}:8101", is_voter=is_voter)
 
 
-def make_cluster(seed: int = 1, member_count: int = 3) -> SimulatedCluster:
+def make_cluster(seed: int = 1, member_count: int = 3, level: int = 2) -> SimulatedCluster:
     """A cluster whose log names its nodes."""
     nodes = [add(f"n{number}", is_voter=True) for number in range(1, member_count + 1)]
-    commands = tuple(encode_command(command) for command in (RaiseLevel(2), *nodes))
+    commands = tuple(encode_command(command) for command in (RaiseLevel(level), *nodes))
     return SimulatedCluster(seed=seed, settings=ClusterSettings(member_count=member_count, founding_commands=commands))
 
 
@@ -50,8 +51,9 @@ def lists_of(node: SimulatedNode) -> list[tuple[str, ...]]:
     return [voters for voters in map(decode_voters, commands) if voters is not None]
 
 
-def test_a_removal_that_would_leave_no_working_majority_is_refused():
-    with make_cluster() as cluster:
+@pytest.mark.parametrize("level", [2, NEWEST_LEVEL])
+def test_a_removal_that_would_leave_no_working_majority_is_refused(level):
+    with make_cluster(level=level) as cluster:
         leader = cluster.settle()
         healthy, dead = cluster.others(leader)
         dead.kill()
@@ -217,6 +219,37 @@ def test_a_single_node_grows_to_three():
         cluster.wait_for_leader("n2", "n3")
 
 
+def test_the_only_voter_can_be_replaced_with_one_request():
+    with make_cluster(member_count=1) as cluster:
+        cluster.settle()
+        enter(cluster, add("n2", is_voter=True), RemoveNode("n1"))
+        cluster.add_node()
+        wait_for_voters(cluster, "n2")
+
+
+@pytest.mark.parametrize("place", [0, 1])
+def test_a_removed_leader_hands_over_to_the_voter_that_stays(place):
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        staying, term = cluster.others(leader)[place], leader.raft.term
+        enter(cluster, add("n4", is_voter=True), *(RemoveNode(node.node_id) for node in cluster.others(staying)))
+        cluster.wait_for_leader(staying.node_id)
+        assert staying.raft.term == term + 1
+
+
+def test_a_leader_can_hand_over_to_a_full_voter_if_only_an_observer_has_space():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        full = cluster.others(leader)
+        enter(cluster, add("n4"))
+        cluster.add_node()
+        cluster.settle()
+        fill(cluster, *full)
+        cluster.wait(lambda: hears_that_full(leader, *full))
+        leader.transfer_leadership()
+        cluster.wait(lambda: any(node.leads for node in full))
+
+
 def test_removing_a_voter_waits_until_the_remaining_quorum_has_disk_space():
     with make_cluster() as cluster:
         leader = cluster.settle()
@@ -296,3 +329,28 @@ def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snaps
         founder.start()
         assert not founder.is_running
         assert "stop the other node and delete that file" in str(founder.failure)
+
+
+@pytest.mark.parametrize(
+    ("role", "more_entries", "stops"), [("follower", -1, True), ("observer", 1, True), ("observer", 0, False)]
+)
+def test_the_only_voter_stops_if_an_unknown_node_votes_or_has_a_longer_log(role, more_entries, stops):
+    with make_cluster(member_count=1) as cluster:
+        member = cluster.settle().member
+        report = replace(member.own_report(), role=role, last_index=member.status.last_index + more_entries)
+        with pytest.raises(LogConflictError, match="has never heard of n2") if stops else nullcontext():
+            member.received("n2", report)
+
+
+@pytest.mark.parametrize("is_voter", [True, False])
+def test_a_different_digest_of_the_leader_alone_stops_a_node_only_if_the_leader_is_not_among_its_voters(is_voter):
+    with make_cluster() as cluster:
+        node, other = cluster.others(cluster.settle())
+        leader, status = other.node_id if is_voter else "n9", node.status
+        entries = tuple(
+            (node.journal.term_at(at), node.journal.command_at(at)) for at in range(1, status.last_index + 1)
+        )
+        node.member.received(leader, AppendEntries(status.term + 1, 0, 0, 0, entries))
+        assert node.raft.leader == leader
+        with nullcontext() if is_voter else pytest.raises(StateDivergedError, match="differs from the state of n9"):
+            node.member.received(leader, replace(node.member.own_report(), digest="ab" * 32))

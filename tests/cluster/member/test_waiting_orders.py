@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from raftbook.cluster.member.member import READY_LAG_ENTRIES
+from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
-from tests.cluster.member.test_expiry import ACME, order
+from tests.cluster.member.test_expiry import ACME, SECOND_NS, order
+from tests.trials.simulation.test_full_disks import fill
 
 
 def make_cluster(**raft):
@@ -60,3 +65,49 @@ def test_pending_orders_execute_in_arrival_order_after_a_failover():
             cluster.run_for(0.55)
         cluster.wait(lambda: len(resting(nodes[0])) == 4)
         assert resting(nodes[0]) == names
+
+
+def test_a_node_without_a_majority_sleeps_although_an_order_and_an_expiry_wait():
+    with make_cluster() as cluster:
+        node = cluster.settle()
+        node.run(lambda: node.enter([order("expiring", node.wall_clock_ns() + SECOND_NS)]))
+        cluster.wait(lambda: resting(node) == ["expiring"])
+        cluster.network.cut_off(node.node_id)
+        cluster.wait(lambda: not cluster.network.connected(node.node_id) and not node.leads)
+        enter(node, "waiting")
+        cluster.run_for(1.0)
+        node.run(node.service.loop.step)
+        assert node.member.due_at > node.clock()
+
+
+def test_a_new_leader_is_not_ready_until_it_has_committed_an_entry_of_its_term():
+    with make_cluster() as cluster:
+        cluster.settle().kill()
+        cluster.network.message_filter = lambda _, __, message: not isinstance(message, AppendReply)
+        cluster.wait(lambda: bool(cluster.leaders))
+        (leader,) = cluster.leaders
+        assert not leader.member.is_ready
+        cluster.network.message_filter = None
+        cluster.wait(lambda: leader.member.is_ready)
+
+
+def test_a_follower_is_ready_unless_it_lags_far_behind_its_leader():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        follower = cluster.others(leader)[0]
+        for lag, is_ready in ((READY_LAG_ENTRIES, True), (READY_LAG_ENTRIES + 1, False)):
+            report = replace(leader.member.own_report(), commit_index=follower.raft.applied_index + lag)
+            follower.member.received(leader.node_id, report)
+            assert (follower.member.is_ready, follower.member.is_behind) == (is_ready, not is_ready)
+
+
+def test_a_node_with_a_full_disk_stays_ready_only_if_the_disk_of_its_leader_is_full_too():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        first, second = cluster.others(leader)
+        fill(cluster, first, second)
+        cluster.run_for(1.0)
+        assert (leader.service.ready, first.service.ready) == (True, False)
+        fill(cluster, leader)
+        cluster.run_for(1.0)
+        assert (leader.service.ready, first.service.ready) == (True, True)

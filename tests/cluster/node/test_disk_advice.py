@@ -25,17 +25,28 @@ def started_with(free_bytes):
     return disk, watch
 
 
-@pytest.mark.parametrize(("is_alone", "free_mib"), [(True, 0), (True, 300), (False, 0), (False, 200)])
-def test_freeing_the_advised_amount_of_disk_space_lets_the_node_accept_orders(is_alone, free_mib):
+@pytest.mark.parametrize(
+    ("is_alone", "free_mib", "lacked_mib"),
+    [(True, 0, 0), (True, 300, 0), (False, 0, 0), (False, 200, 0), (False, 300, 90)],
+)
+def test_freeing_the_advised_amount_of_disk_space_lets_the_node_accept_orders(is_alone, free_mib, lacked_mib):
     disk, watch = started_with(free_mib * MIB)
     space = FreeSpace("n1", MARGIN)
     space.keeps_only_copy = is_alone
-    space.measured(watch.measure(0))
+    space.measured(watch.measure(0), lacked_mib * MIB)
     for freed_bytes, takes_orders in ((space.missing_bytes - 1, False), (1, True)):
         disk.capacity_bytes += freed_bytes
-        space.measured(watch.measure(0))
+        space.measured(watch.measure(0), lacked_mib * MIB)
         assert (space.has_space and not space.order_refusal) is takes_orders
     assert advise(space, MARGIN, LARGE) == ""
+
+
+@pytest.mark.parametrize(("is_alone", "free_mib"), [(True, 384), (False, 256)])
+def test_a_node_with_just_enough_space_for_orders_gives_no_advice(is_alone, free_mib):
+    space = FreeSpace("n1", MARGIN)
+    space.keeps_only_copy = is_alone
+    space.measured(StorageFigures(free_mib * MIB, 64 * MIB))
+    assert (space.has_space, space.order_refusal, advise(space, MARGIN, LARGE)) == (True, "", "")
 
 
 @pytest.mark.parametrize(
