@@ -40,48 +40,48 @@ def bench(
         parser=options.one_of(SUBJECTS), metavar="[" + "|".join(SUBJECTS) + "]", default="all"
     ),
     seconds: float | None = options.duration(
-        "--seconds", "How long each step takes. A comparison takes 5 rounds of at least 5 s. Default: 10.", metavar="N"
+        "--seconds", "Seconds per measurement. Comparisons run 5 rounds of at least 5 s. Default: 10.", metavar="N"
     ),
     repetitions: int | None = options.number(
-        "--repetitions", "How often to repeat. Default: 5 for `failover`, 1 for `engine` and `cluster`."
+        "--repetitions", "Runs per measurement. Default: 5 for failovers, 1 for `engine` and `cluster`."
     ),
     backlog: int | None = options.number(
-        "--backlog", "With recovery: missed commands, or orders in a snapshot. Default: 100000.", least=1000
+        "--backlog", "With `recovery`: the commands a node must catch up on. Default: 100000.", least=1000
     ),
-    quick: bool = options.flag("--quick", "Only check that it works: one second for each step."),
+    quick: bool = options.flag("--quick", "Do short runs with little data, only to check that they work."),
     against: list[str] | None = options.choice(
         "--against",
         OPPONENTS,
-        "With cluster: also measure the original PySyncObj (stock), or etcd. "
-        "With engine: the package matching-engine. Can be repeated.",
+        "Compare `cluster` with etcd or `stock` (the unmodified PySyncObj library), or `engine` with the "
+        "matching-engine package. Can be repeated.",
     ),
-    adversarial: bool = options.flag("--adversarial", "With engine: measure attacks on it instead."),
-    doubling: bool = options.flag("--doubling", "With engine: measure it as the book grows instead."),
-    pauses: bool = options.flag("--pauses", "With engine: measure pauses for garbage collection instead."),
-    subscribers: int | None = options.number("--subscribers", "With feed: how many subscribers. Default: 1000."),
-    orders_per_s: int | None = options.number("--orders-per-second", "With feed: the order rate. Default: 2000."),
-    trades: int | None = options.number("--trades", "With history: how many trades. Default: 1000000."),
-    days: int | None = options.number("--days", "With age: how many days of trading to simulate. Default: 365."),
+    adversarial: bool = options.flag("--adversarial", "With `engine`: measure only worst-case workloads."),
+    doubling: bool = options.flag("--doubling", "With `engine`: measure only how speed depends on book size."),
+    pauses: bool = options.flag("--pauses", "With `engine`: measure only garbage collection pauses."),
+    subscribers: int | None = options.number("--subscribers", "With `feed`: how many subscribers. Default: 1000."),
+    orders_per_s: int | None = options.number("--orders-per-second", "With `feed`: the order rate. Default: 2000."),
+    trades: int | None = options.number("--trades", "With `history`: how many trades. Default: 1000000."),
+    days: int | None = options.number("--days", "With `age`: days of trading to simulate. Default: 365."),
     database: str | None = options.text(
-        "--database", "URL", "With history: copy it into a temporary schema of this PostgreSQL. Default: into SQLite."
+        "--database", "URL", "With `history`: the PostgreSQL to copy into, in a temporary schema. Default: SQLite."
     ),
     resting_orders: int | None = options.number(
-        "--resting-orders", "With neighbours: how many resting orders a book has. Default: 100000.", least=1000
+        "--resting-orders", "With `neighbours`: how many resting orders a book has. Default: 100000.", least=1000
     ),
     interval_ms: int | None = options.number(
-        "--interval-ms", "With feed: combine the updates of each interval. Default: runs with 0 and 100.", least=0
+        "--interval-ms", "With `feed`: merge updates over this many ms. Default: both 0 and 100.", least=0
     ),
     scenarios: list[str] | None = options.text(
-        "--scenario", "WORDS", "With cluster: only scenarios with this in their name. Can be repeated."
+        "--scenario", "WORDS", "With `cluster`: only scenarios with this in their name. Can be repeated."
     ),
     rates: list[int] | None = options.number(
-        "--rate", "With cluster: orders a second, sent on schedule. Can be repeated."
+        "--rate", "With `cluster`: a fixed rate, in orders per second. Can be repeated."
     ),
     observers: int | None = options.number(
-        "--observers", "With cluster: how many non-voting nodes. Default: 2 in scenarios that use them."
+        "--observers", "With `cluster`: how many non-voting nodes. Default: 2 in scenarios that use them."
     ),
     plot: Path | None = options.text(
-        "--plot", "FILE", "With engine or cluster: draw the results into a .png or .svg file."
+        "--plot", "FILE", "With `engine` or `cluster`: draw the results into a .png or .svg file."
     ),
     data_dir: Path | None = options.text(
         "--data-dir", "DIR", "Where nodes keep their files. Default: the temporary folder."

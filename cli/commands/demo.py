@@ -36,7 +36,7 @@ CLOSED_OUTPUT: Final = (errno.EPIPE, errno.EIO)
 def demo(
     seconds: float | None = options.duration(
         "--seconds",
-        "How long to trade, at least until two failovers are done. Default: 20, or the whole file of --data.",
+        "Seconds to trade; two failovers always finish. Default: 20, or until the --data file ends.",
         metavar="N",
     ),
     keep: bool = options.flag("--keep", "Keep the market open until Ctrl-C, so that you can trade in it."),
@@ -62,8 +62,8 @@ def demo(
     receipt, and compares the answers that the clients got with the logs of all nodes. The exit code is 1 if an order
     was lost or entered twice, if the nodes or that copy differ, or if the partition did not go as described.
 
-    With --keep it is a sandbox of three nodes, which also trades ACME. It prints the addresses of the trading pages,
-    and a command that causes a partition. It stays open until Ctrl-C.
+    With --keep, it runs a three-node sandbox instead, with ACME as an extra symbol. It prints the addresses of the
+    trading pages, and a command that causes a partition. It stays open until Ctrl-C.
     """
     from raftbook.trials.processes.local_cluster import run_until_ended
 

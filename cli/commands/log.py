@@ -69,7 +69,7 @@ def dump(
 @app.command()
 def replay(
     data_dir: DataDir,
-    to: int | None = options.number("--to", "The log index. Default: the end of the log.", least=0, metavar="I"),
+    to: int | None = options.number("--to", "The last log index. Default: the end.", least=0, metavar="I"),
     book: str | None = options.text("--book", "SYMBOL", "Also print the book of this instrument."),
     depth: int | None = options.number("--depth", "With --book: only the best N price levels."),
     events: bool = options.flag("--events", "Also print the events of the replayed entries."),
@@ -131,7 +131,7 @@ def _earliest_state(node: StoredNode, to: int | None) -> int | None:
 @app.command()
 def audit(
     data_dir: DataDir,
-    to: int | None = options.number("--to", "The log index. Default: the end of the log.", least=0, metavar="I"),
+    to: int | None = options.number("--to", "The last log index. Default: the end.", least=0, metavar="I"),
     movements: bool = options.flag("--movements", "Also print each amount that an account got or paid, and why."),
     account: str | None = options.text("--account", "ACCOUNT", "With --movements: only this account."),
     output: options.Output = None,

@@ -34,21 +34,21 @@ def match(
     book: bool = options.flag("--book", "Print the book of each instrument at the end."),
     strict: bool = options.flag("--strict", "Exit with 1 if a line cannot be read."),
     sheet: str | None = options.text("--sheet", "NAME", "The sheet to read, if the input is a workbook."),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column: price=Bid, skip=3."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column, as in price=Bid."),
     output: options.Output = None,
 ) -> None:
     """Runs commands from a file or standard input through the matching engine and prints the events.
 
     The input is JSON lines or any other order file: CSV, a FIX log, recorded order flow.
 
-    Each command gets the next log index. The default `account` is "default", the default `client_order_id` on line N
-    "line-N".
+    Each command gets the next log index. If a line omits them, `account` is "default", and `client_order_id` is
+    "line-N" on line N.
 
     The clock begins in 1970. A line's `timestamp`, in nanoseconds or ISO 8601, advances it. Expiries and scheduled
     steps that are due run before that line. {"op":"tick","timestamp":"2027-03-25T08:00:00Z"} only advances the clock.
 
-    {"op":"book","symbol":"ACME","depth":5} prints the book. {"op":"positions"} and {"op":"balances"} print those. A
-    line that cannot be read is answered with `command_rejected` and changes nothing.
+    {"op":"book","symbol":"ACME","depth":5} prints the book. {"op":"positions"} and {"op":"balances"} print all
+    positions and balances. A line that cannot be read is answered with `command_rejected` and changes nothing.
     """
     from cli.display.errors import ExitCode, WrongUsageError, tell
     from cli.files.matcher import Matcher

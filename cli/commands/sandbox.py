@@ -40,20 +40,20 @@ _speed: Final = partial(options.seconds, expected="a factor")
 class Market(NamedTuple):
     """The options that `sandbox` and `sandbox run` share."""
 
-    seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0)
-    still: bool = options.flag("--still", "Keep prices and simulated traders still until you move them.")
+    seed: int | None = options.number("--seed", "The random seed for prices. Default: a new one.", least=0)
+    still: bool = options.flag("--still", "Prices and simulated traders move only on your command.")
     nodes: int = options.number("--nodes", "How many nodes. Default: 1.", default=1)
     config: str | None = options.text(
         "--config", "FILE", "Take the assets, instruments, deposits and limits of this configuration."
     )
     exchange_info: str | None = options.text(
-        "--exchange-info", "FILE", "Take the symbols and their rules from a saved exchangeInfo of Binance."
+        "--exchange-info", "FILE", "Take the symbols and their rules from a saved Binance exchangeInfo response."
     )
-    symbols: str | None = options.text("--symbols", "A,B", "Only these symbols.")
+    symbols: str | None = options.text("--symbols", "A,B", "Simulate only these symbols.")
     prices: list[str] | None = options.text(
-        "--prices", "[SYMBOL=]FILE", "Follow recorded candles or trades. Repeat it for more symbols."
+        "--prices", "[SYMBOL=]FILE", "Take prices from this file of candles or trades. Can be repeated."
     )
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a --prices column: price=Bid.")
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column, as in price=Bid.")
     speed: float = options.text(
         "--speed", "N", "Market seconds per real second. Default: 1.", default=1.0, parser=_speed
     )
@@ -70,7 +70,7 @@ class Market(NamedTuple):
 
 
 def _limits(default: str) -> Any:
-    explanation = f"Whether Binance's limits on requests, orders and connections are enforced. Default: {default}."
+    explanation = f"Which rate limits to enforce on requests, orders and connections. Default: {default}."
     return options.choice("--limits", ["none", "binance"], explanation, default=default)
 
 
@@ -115,10 +115,8 @@ def run(
     command: list[str] = typer.Argument(metavar="COMMAND...", help="The program and its arguments, after `--`."),
     port: int = options.number("--port", "The port of the first node. Default: a free one.", least=0, default=0),
     limits: str = _limits("binance"),
-    reach: list[int] | None = _ports(
-        "--reach", "Let the program reach this port of 127.0.0.1, such as its database's."
-    ),
-    publish: list[int] | None = _ports("--publish", "Open this port of the program on 127.0.0.1, such as its page's."),
+    reach: list[int] | None = _ports("--reach", "Let the program use this port of 127.0.0.1, as for a database."),
+    publish: list[int] | None = _ports("--publish", "Expose this port of the program, such as a web UI, on 127.0.0.1."),
 ) -> None:
     """Runs your unmodified Binance trading program against a new simulated market.
 

@@ -57,12 +57,12 @@ def simulate(
     jobs: int | None = options.number("--jobs", "How many processes. Default: one per core."),
     story: bool = options.flag("--story", "Print everything that happens in one run, as text."),
     accidents: bool = options.flag("--accidents", "Simulate operator mistakes, such as starting a node from old data."),
-    remedies: bool = options.flag("--remedies", "Switch each safeguard off in turn, and find a seed that then fails."),
+    remedies: bool = options.flag("--remedies", "Disable each safeguard in turn, and check that some run then fails."),
     without: str | None = options.text(
-        "--without", "REMEDY", "Switch one safeguard of --remedies off, to see what it prevents."
+        "--without", "REMEDY", "Disable this safeguard, to see what it prevents. --remedies lists them."
     ),
     write: str | None = options.text(
-        "--write", "FILE", "Write the results of --remedies into this file, between its marker comments."
+        "--write", "FILE", "Update the table of --remedies results in this Markdown file, between its markers."
     ),
     output: options.Output = None,
 ) -> None:

@@ -34,7 +34,7 @@ def maker(
         list[str] | None,
         typer.Argument(metavar="[NAME]...", help="The prediction market questions or contracts to quote."),
     ] = None,
-    takes_all: Annotated[bool, typer.Option("--all", help="Quote all open markets, and new ones.")] = False,
+    takes_all: Annotated[bool, typer.Option("--all", help="Quote all current and future markets.")] = False,
     subsidy: Annotated[
         str,
         typer.Option(metavar="AMOUNT", parser=options.amount("subsidy"), help="The maximum loss per market."),
@@ -84,7 +84,7 @@ def traders(
     quantity: str | None = options.text(
         "--quantity",
         "QUANTITY",
-        "The usual size of a quote. Default: a fiftieth of the free money, or 100 lots without assets.",
+        "The usual quote size. Default: 2% of the free balance, or 100 lots if orders need no funds.",
         parser=options.amount("quantity"),
     ),
     accounts: str = options.text(
@@ -93,14 +93,14 @@ def traders(
         "The maker's account, and optionally the taker's. Default: sandbox-maker,sandbox-taker.",
         default="sandbox-maker,sandbox-taker",
     ),
-    seed: int | None = options.number("--seed", "The same seed gives the same prices. Default: a new one.", least=0),
+    seed: int | None = options.number("--seed", "The random seed for prices. Default: a new one.", least=0),
     access: Access,
     output: options.Output = None,
 ) -> None:
     """Runs simulated traders against any cluster: a maker quotes, and a taker trades once a second.
 
     They use only the money that their accounts have. They run until Ctrl-C or until all instruments have ended, and
-    then cancel the quotes. If they are cut off, the exchange cancels all orders of the maker's account.
+    then cancel the quotes. If they lose their connection, the exchange cancels all orders of the maker's account.
     """
     import random
 

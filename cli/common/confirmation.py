@@ -19,7 +19,7 @@ from raftbook.errors import ProblemError
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
-Yes = Annotated[bool, typer.Option("--yes", help="Skip the confirmation. It is never asked without a terminal.")]
+Yes = Annotated[bool, typer.Option("--yes", help="Skip the confirmation prompt, which only terminals get.")]
 
 
 def will_ask(yes: bool) -> bool:

@@ -33,7 +33,7 @@ class Links(NamedTuple):
         str | None, _price("--stop-loss", "When the order is filled, enter an opposite stop order at this price.")
     ] = None
     or_stop: Annotated[
-        str | None, _price("--or-stop", "Add a stop order at this price, on the same side: one cancels the other.")
+        str | None, _price("--or-stop", "Also enter a stop order at this price, as one-cancels-other (OCO).")
     ] = None
 
 

@@ -231,7 +231,7 @@ def _one_of_words(words: list[str], parser: Callable[[str], Any]) -> dict[str, A
 def _output_of(*formats: OutputFormat, default: str = "table on a terminal, otherwise json") -> Any:
     words = [member.value for member in formats]
     settings = _one_of_words(words, lambda value: OutputFormat(one_of(words)(value)))
-    return typer.Option("--output", "-o", help=f"Default: {default}.", **settings)
+    return typer.Option("--output", "-o", help=f"The output format. Default: {default}.", **settings)
 
 
 # ---------------------------------------------------------------- parsers
@@ -354,7 +354,7 @@ Ended = Annotated[
     typer.Option(
         "--ended",
         metavar="N",
-        help="Show at most N ended markets in which nobody has a position, the newest.",
+        help="Of the ended markets in which nobody has a position, show only the newest N.",
         parser=whole_number(0, MAX_ENDED),
     ),
 ]
@@ -386,7 +386,7 @@ class Read(NamedTuple):
         choice(
             "--consistency",
             ["local", "linearizable"],
-            "local (default) may lag behind. linearizable includes every command confirmed so far.",
+            "How fresh the answer is: local (default) may lag; linearizable has all confirmed commands.",
             default=...,
         ),
     ] = None
@@ -394,7 +394,7 @@ class Read(NamedTuple):
         int | None,
         number(
             "--at-least",
-            "Wait until this node has applied the log up to this index, to read your own writes at any node.",
+            "Wait until the node has reached this log index. Use your last order's index to see its effect.",
             least=0,
             metavar="INDEX",
             default=...,

@@ -38,13 +38,13 @@ def init(
     *,
     folder: str = typer.Argument(metavar="FOLDER", help="A new or existing folder for the venue's files."),
     source: str = options.text(
-        "--from", "CONFIG", "Take the markets of this built-in configuration, such as prediction.", default="single"
+        "--from", "CONFIG", "The built-in configuration to copy markets from, such as `prediction`.", default="single"
     ),
     hosts: list[str] | None = options.text(
         "--host", "ADDRESS", "This machine's name or IP address. For several nodes, give one each. Default: loopback."
     ),
     public_url: str | None = options.text(
-        "--public-url", "URL", "In place of --host: write a Caddyfile that serves one node at this https address."
+        "--public-url", "URL", "Serve one node at this https address through the Caddy proxy. Replaces --host."
     ),
     port: int = options.text("--port", "PORT", "The port for clients.", default=8101, parser=_PORT),
     peer_port: int | None = options.text(

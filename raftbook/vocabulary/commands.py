@@ -91,7 +91,7 @@ _PRICE: Final = Amount("The limit price, a multiple of the tick size.", "100.25"
 _STOP_PRICE: Final = Amount("A trade at or through this price triggers the stop.", "99.50", is_price=True)
 _FLOOR_PRICE: Final = Amount("For a cash-settled contract: its lowest settlement price.", "0", lowest=ANY_NUMBER)
 _CAP_PRICE: Final = Amount("The highest price at which a contract can be settled.", "1", lowest=ANY_NUMBER)
-_FEE: Final = "The fee in percent of a trade's value, or for contracts of the smaller stake. Default: 0."
+_FEE: Final = "The fee in percent of a trade's value (for contracts: of the cheaper side's collateral). Default: 0."
 _MAKER_FEE: Final = Amount(
     f"{_FEE} A negative fee is a rebate.",
     "0.05",
@@ -99,14 +99,14 @@ _MAKER_FEE: Final = Amount(
     unit="percent as a decimal number",
 )
 _TAKER_FEE: Final = Amount(_FEE, "0.1", lowest=0, unit="percent as a decimal number")
-_FEE_ASSET: Final = Added(4, "With `received`, a buyer pays its fee in the asset that it buys. Default: quote.")
+_FEE_ASSET: Final = Added(4, "The asset in which buyers pay fees: `quote` (default), or the one `received`.")
 _SELF_TRADES: Final = Added(
-    5, "With `forbidden`, no account trades with itself, not even in an auction. Default: allowed."
+    5, "Whether an account may trade with itself; `forbidden` covers auctions too. Default: allowed."
 )
 _MIN_QUANTITY: Final = Amount("The smallest quantity of an order.", "1")
 _MAX_QUANTITY: Final = Amount("The largest quantity of an order.", "10000")
-_MIN_NOTIONAL: Final = Amount("The smallest price times quantity.", "10")
-_MAX_NOTIONAL: Final = Amount("The largest price times quantity.", "100000")
+_MIN_NOTIONAL: Final = Amount("The smallest value of an order: price times quantity.", "10")
+_MAX_NOTIONAL: Final = Amount("The largest value of an order: price times quantity.", "100000")
 _MAX_POSITION: Final = Amount("The largest position of an account, long or short, counting open orders.", "100")
 _PRICE_BAND: Final = Amount(
     "How far an order's price may be from the last trade, in percent. A trade outside the band starts an auction.",
@@ -117,17 +117,17 @@ _MARKET_PROTECTION: Final = Amount(
     "How far from the best price a market order may trade, in percent.", "2.5", unit="percent as a decimal number"
 )
 _TRIGGER: Final = Added(
-    4, "Trigger the stop by a trade above or below its stop price. Default: above for a buy, below for a sell."
+    4, "Whether trades above or below the stop price trigger it. Default: above for a buy, below for a sell."
 )
 _TRAILING_PERCENT: Final = Amount(
-    "Makes a trailing stop: its distance from the best trade price, in percent, from 0.01 to 99.99.",
+    "Makes a trailing stop, triggered when the price reverses by this percentage (0.01 to 99.99).",
     "1.5",
     unit="percent as a decimal number",
 )
-_PROCEEDS: Final = Amount("The money to raise by selling, before the fee, instead of a quantity.", "100.00")
-_PEG: Final = "Take the price from the best order on this side of the book, at entry. A given price is the limit."
+_PROCEEDS: Final = Amount("Sell for this sum, before the fee, not by quantity.", "100.00")
+_PEG: Final = "Sets the price once, from the best order on the chosen side. A given price then acts as the limit."
 _IF_REACHED: Final = Added(4, "What to do if the stop price is already reached. Default: trigger.")
-_GENERATION: Final = Added(4, "To reuse an ended order's client order id, give a higher generation.")
+_GENERATION: Final = Added(4, "A counter for reusing a client order id: raise it once the earlier order has ended.")
 
 
 class NewOrder(NamedTuple):
@@ -153,17 +153,17 @@ class NewOrder(NamedTuple):
     ) = None
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention | None = None
-    spend: Annotated[Number, Amount("The money to spend, with the fee, instead of a quantity.", "100.00")] | None = None
+    spend: Annotated[Number, Amount("Buy for this sum, fee included, not by quantity.", "100.00")] | None = None
     # The *tail*: the optional fields from here on. Add a new field at its end, and also to each order type in
     # types.ORDER_TYPES that allows it.
     peg: Annotated[Peg, Word(Peg), Added(4, _PEG)] | None = None
-    peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: skip this many price levels.")] | None = None
+    peg_offset: Annotated[int, Whole(0, 100), Added(4, "With a peg: price levels behind the best price.")] | None = None
     trigger: Annotated[Trigger, Word(Trigger), _TRIGGER] | None = None
     trailing_percent: Annotated[Number, _TRAILING_PERCENT, Added(4)] | None = None
     proceeds: Annotated[Number, _PROCEEDS, Added(4)] | None = None
     if_reached: Annotated[IfReached, Word(IfReached), _IF_REACHED] | None = None
     generation: Annotated[int, Whole(1), _GENERATION] | None = None
-    label: Annotated[str, LABEL, Added(4, "A text of your own. The exchange only stores it.")] | None = None
+    label: Annotated[str, LABEL, Added(4, "Your own note on the order. The exchange only stores it.")] | None = None
 
 
 FROZEN_FIELDS: Final = NewOrder._fields.index("spend") + 1
@@ -453,7 +453,7 @@ class SetSchedule(NamedTuple):
     not_after: Time | None = None
 
 
-_RESULT: Final = Amount("The result: a price from the floor to the cap.", "1", lowest=ANY_NUMBER)
+_RESULT: Final = Amount("The settlement price, from the contract's floor to its cap.", "1", lowest=ANY_NUMBER)
 
 
 class Settle(NamedTuple):

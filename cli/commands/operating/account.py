@@ -49,7 +49,7 @@ def create(
     role: str = options.text(
         "--role",
         "ROLE",
-        "read: market data and the orders of its accounts; trade: orders as well; admin: everything.",
+        "What the key may do: read (market data, own orders), trade (also place orders) or admin (everything).",
         default=...,
     ),
     accounts: str | None = options.text(
@@ -288,7 +288,7 @@ def show(
 def limits(
     *,
     account: str | None = typer.Argument(None, metavar="ACCOUNT", help="Only this account, such as alice."),
-    venue: bool = options.flag("--venue", "Set the default limits. Accounts with their own limits keep them."),
+    venue: bool = options.flag("--venue", "Set the defaults for all accounts that have no limits of their own."),
     max_open_orders: int | None = options.number(
         "--max-open-orders", "Set how many open orders an account may have in all instruments; 0 for no limit.", least=0
     ),
@@ -351,5 +351,5 @@ submits(
     "credit account asset credit_limit",
     SetCredit,
     "Sets how far the balance of an account may fall below zero in one asset.",
-    credit_limit="How much, such as 500; 0 for no credit.",
+    credit_limit="The credit limit, such as 500; 0 for no credit.",
 )

@@ -38,7 +38,7 @@ question_app = typer.Typer(
 )
 
 _REASON: Final = "The reason, which the traders can read."
-_WINNER: Final = "The answer that wins: its text, or yes or no. Repeat it for winners that share equally."
+_WINNER: Final = "The winning answer's text, or yes or no. Repeat it to split the payout equally."
 Winners = Annotated[list[str] | None, typer.Option("--winner", metavar="WINNER", help=_WINNER)]
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Change nothing. Show what each account would get.")]
 Trade = Annotated[
@@ -60,7 +60,7 @@ Dividend = Annotated[
         *("asset", "amount", "paid_asset"),
         without=("reference",),
         asset="The asset whose holders are paid, such as GOLD.",
-        paid_asset="The asset in which they are paid, such as USD.",
+        paid_asset="The asset that is paid out, such as USD.",
         from_account="The account that pays.",
     ),
 ]
@@ -180,7 +180,7 @@ def settlement(
     name: str = typer.Argument(metavar="SYMBOL", help="The contract, or the prediction market question."),
     fields: Result,
     winners: Winners = None,
-    price: str | None = options.text("--price", "PRICE", "The result of a contract.", parser=options.amount("price")),
+    price: str | None = options.text("--price", "PRICE", "The new settlement price.", parser=options.amount("price")),
     dry_run: DryRun = False,
     yes: Yes = False,
     access: Access,
@@ -251,7 +251,7 @@ def dividend(
 def add(
     *,
     fields: NewQuestion,
-    answers: list[str] | None = options.text("--answer", "TEXT", "An answer. Give two or more, or none for yes/no."),
+    answers: list[str] | None = options.text("--answer", "TEXT", "One of the possible answers. Omit for yes/no."),
     access: Access,
     output: options.Output = None,
 ) -> None:
@@ -280,7 +280,7 @@ def settle(
     *,
     fields: Settled,
     winners: Winners = None,
-    refund: bool = options.flag("--refund", "Instead of a winner: all stakes, gains and fees go back. This is final."),
+    refund: bool = options.flag("--refund", "Undo all trades and fees, with no winner. This is final."),
     allow_debt: bool = options.flag(
         "--allow-debt", "With --refund: take back gains that were already spent, leaving a debt."
     ),

@@ -43,7 +43,7 @@ def backup(
     Run it on the machine of the node, which can keep running. The backup is finished when DIR has the file backup.json.
     `raftbook log` reads DIR like the folder of a node.
 
-    It asks the other nodes for their log index, and refuses a node that lacks entries.
+    It refuses to back up a node whose log is behind the other nodes'.
     If the others do not answer, it makes the backup with a warning.
     """
     import msgspec
@@ -102,7 +102,7 @@ def restore(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="The backup. It is not changed.")],
     *,
     same_cluster: bool = options.flag(
-        "--same-cluster", "After losing all machines: run this on each new one, with the same backup."
+        "--same-cluster", "Restore a cluster that lost all machines. Use the same backup on each."
     ),
     practice: bool = options.flag("--practice", "Make a new cluster of one node, which can run beside the live one."),
     config: str | None = options.text(
@@ -114,7 +114,7 @@ def restore(
     node_id: str | None = options.text(
         "--id",
         "ID",
-        "The node to restore. Default with --practice: the one that was backed up.",
+        "The node to restore. Default with --practice: the backed-up node.",
         autocompletion=completion.node_ids,
     ),
     data_dir: Path | None = options.text(

@@ -87,7 +87,7 @@ def client(
 
 @app.command()
 def renew(
-    names: list[str] = typer.Argument(metavar="NAME…", help="Nodes or clients, or ca for the CA itself."),
+    names: list[str] = typer.Argument(metavar="NAME…", help="What to renew: node ids, client names, or `ca`."),
     folder: Folder = DEFAULT_FOLDER,
     hosts: Hosts = None,
     days: Days = None,
@@ -95,8 +95,8 @@ def renew(
 ) -> None:
     """Renews certificates and keeps their private keys. --host replaces the host names of a node's certificate.
 
-    A running node loads its new certificate on SIGHUP. If you renew the CA, its certificates stay valid, but all nodes
-    and clients need the new ca.pem before the old one expires. A node reads ca.pem only when it starts.
+    A running node loads its new certificate on SIGHUP. If you renew the CA, the certificates it signed stay valid, but
+    all nodes and clients need the new ca.pem before the old one expires. A node reads ca.pem only when it starts.
     """
     from raftbook.security.certificate_files import CertificateFolder
 

@@ -32,7 +32,7 @@ def password(
         metavar="SENDER", help="Your SenderCompID: the account, such as alice or alice@desk2."
     ),
     target: str = typer.Argument(metavar="TARGET", help="Your TargetCompID: RAFTBOOK, RAFTBOOK-DC or RAFTBOOK-MD."),
-    api_key: Annotated[str | None, api_key_option("A key for that account.")] = None,
+    api_key: Annotated[str | None, api_key_option("An API key for SENDER's account.")] = None,
     output: options.Output = None,
 ) -> None:
     """Prints the Password (554) with which your API key logs on to one FIX session.
@@ -97,7 +97,7 @@ def sessions(
 ) -> None:
     """Lists the trading and drop copy sessions with their sequence numbers, and the node that has each connection.
 
-    The numbers come from the log, so they lack a connected session's latest heartbeats.
+    A connected session's numbers may lag, since they omit its latest heartbeats.
     """
     found = talk(access, lambda client: client.fix_sessions(account=account, **read._asdict()))
     print_result(found, output, lambda found: FittingTable("FIX sessions", SESSIONS, found))
@@ -129,7 +129,7 @@ def reset(
 ) -> None:
     """Closes the connection of a session, and sets both sequence numbers to 1.
 
-    Unsent execution reports follow the next Logon. Reports already sent can no longer be resent. If there are any, or
+    Unsent execution reports follow the next Logon. Reports already sent can no longer be resent. If any were sent, or
     the client is connected, you need --accept-report-loss.
     """
     _check_names(sender, target)

@@ -29,9 +29,7 @@ def start(
         "The address for clients. Other machines can connect only with TLS.",
         default="127.0.0.1:8100",
     ),
-    api_key: Annotated[
-        str | None, api_key_option("The gateway's API key for all its clients, if the shards require one.")
-    ] = None,
+    api_key: Annotated[str | None, api_key_option("The API key that the gateway uses for all its clients.")] = None,
     output: options.Output = None,
 ) -> None:
     """Runs a gateway until SIGTERM or Ctrl-C. It forwards each command and feed to the cluster of its symbol.

@@ -37,7 +37,7 @@ Limits = Annotated[
         AddInstrument,
         without=("symbol", "price_decimals", "quantity_decimals", "tick_size", "lot_size"),
         max_open_orders="How many open orders an account may have.",
-        self_trade_prevention="The self-trade prevention of orders that set none. Default: none.",
+        self_trade_prevention="The self-trade prevention mode for orders without their own. Default: none.",
         base_asset="The asset that is traded, such as BTC.",
     ),
 ]
@@ -46,8 +46,8 @@ Fees = Annotated[
     options.fields_of_command(
         SetFees,
         "symbol",
-        maker_fee="The fee of a resting order. A negative fee is a rebate.",
-        taker_fee="The fee of an order that takes liquidity.",
+        maker_fee="The fee of a resting order, in percent. A negative fee is a rebate.",
+        taker_fee="The fee of an order that takes liquidity, in percent.",
         account="Set fees for this account only. Omit --maker and --taker to restore its default fees.",
     ),
 ]
@@ -61,7 +61,7 @@ app.command("list")(instruments)
 @app.command()
 @options.grouped
 def attention(*, read: options.Read, access: Access, output: options.Output = None) -> None:
-    """Lists the instruments that wait for an operator, and prints the cluster's alerts.
+    """Lists the instruments that need an operator's action, and prints the cluster's alerts.
 
     For a script, use `raftbook cluster status --check`, which fails if anything needs an operator.
     """
@@ -85,7 +85,7 @@ def add(
     spec: AddInstrument = typer.Argument(
         parser=options.instrument_spec,
         metavar="SPEC",
-        help="ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1,…",
+        help="The instrument, such as ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1",
     ),
     limits: Limits,
     access: Access,
@@ -107,7 +107,7 @@ def add(
 @app.command()
 @options.grouped
 def fees(*, new: Fees, access: Access, output: options.Output = None) -> None:
-    """Changes the fees of an instrument whose orders are backed by money. Open orders keep their fees."""
+    """Changes the fees of an instrument that has a quote asset. Open orders keep their fees."""
     given = [fee for fee in (new["maker_fee"], new["taker_fee"]) if fee is not None]
     if len(given) == 1 or (not given and new["account"] is None):
         raise WrongUsageError("give both --maker and --taker, such as --maker 0.05 --taker 0.1")
@@ -118,14 +118,14 @@ submits(
     app,
     "limits symbol",
     SetLimits,
-    "Changes the given limits of an instrument. 0 removes a limit. Open orders stay.",
+    "Changes the given limits of an instrument. Use 0 to remove a limit. Open orders stay.",
     max_open_orders="How many open orders an account may have.",
 )
 submits(
     app,
     "clear symbol",
     ClearBook,
-    "Cancels all orders of an instrument, of all accounts. Its status stays.",
+    "Cancels every account's orders in an instrument. Its trading status does not change.",
     None,
     consequences.of_clearing,
 )
@@ -142,11 +142,11 @@ def status(
     new_status: str = options.choice_argument(
         "STATUS",
         [status.label for status in TradingStatus],
-        "trading; auction: orders collect without trading; halted: only cancels; closed: no orders; "
-        "ended: all orders are canceled, and it never trades again.",
+        "The new status: trading, auction (orders collect without trading), halted (only cancels), closed (no new "
+        "orders) or ended (final; cancels all orders).",
     ),
     skip_auction: bool = options.flag(
-        "--skip-auction", "Skip the check for matching auction orders that would then never trade."
+        "--skip-auction", "Proceed even if crossed orders of a running auction will not trade."
     ),
     yes: Yes = False,
     access: Access,
@@ -243,7 +243,7 @@ def resume(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Ends halts. Each instrument gets its previous status, or that of a scheduled phase that began meanwhile."""
+    """Resumes halted instruments. Each gets its previous status, unless its schedule has changed it meanwhile."""
     found = _timetables(_named(symbols, everything, access, lambda one: one["status"] == "halted"), access)
     for one in found:
         if one["status"] != "halted":
@@ -286,7 +286,7 @@ def schedule(
         "End the instruments at this time, such as 2027-05-01T00:00:00Z. The rest of the schedule stays.",
         parser=options.moment,
     ),
-    remove: bool = options.flag("--remove", "Remove the schedule, also its end time. The status stays."),
+    remove: bool = options.flag("--remove", "Remove the schedule and its end time. The trading status stays."),
     yes: Yes = False,
     access: Access,
     output: options.Output = None,

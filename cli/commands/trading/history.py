@@ -61,7 +61,7 @@ def fills(
     *,
     account: OfAccount = None,
     symbol: options.SymbolFilter = None,
-    order_id: int | None = options.number("--order-id", "Only this order, by the exchange's number."),
+    order_id: int | None = options.number("--order-id", "Only fills of the order with this id."),
     from_time: Since = None,
     to_time: Until = None,
     limit: int | None = options.limit(10_000),
@@ -129,7 +129,7 @@ def settlements(
 @options.grouped
 def export(
     *,
-    file: Path = typer.Argument(metavar="FILE", help="Where to write. - is standard output.", default=STANDARD_OUTPUT),
+    file: Path = typer.Argument(metavar="FILE", help="The file, or - for standard output.", default=STANDARD_OUTPUT),
     what: str = options.choice(
         "--what",
         list(COLUMNS),
@@ -139,7 +139,7 @@ def export(
     file_format: str | None = options.choice(
         "--format",
         [member.value for member in Format],
-        "Default: the file's extension, otherwise csv. parquet needs `pip install pyarrow`.",
+        "The file format. Default: from the extension, else csv. Parquet needs `pip install pyarrow`.",
     ),
     account: OfAccount = None,
     symbol: options.SymbolFilter = None,
@@ -208,10 +208,10 @@ def export(
 @options.grouped
 def follow(
     *,
-    target: str = typer.Argument(metavar="TARGET", help="A URL postgresql://…, or a file that ends in .sqlite or .db."),
+    target: str = typer.Argument(metavar="TARGET", help="The database: a postgresql:// URL, or a .sqlite or .db file."),
     once: bool = options.flag("--once", "Exit after copying everything that was committed at the start."),
     schema: str | None = options.text("--schema", "NAME", "The schema in PostgreSQL. Default: usually `public`."),
-    accept_gaps: bool = options.flag("--accept-gaps", "Continue even if some rows are missing at all nodes."),
+    accept_gaps: bool = options.flag("--accept-gaps", "Skip rows that no node has, instead of stopping."),
     metrics: str | None = options.text("--metrics", "HOST:PORT", "Serve Prometheus lag metrics at this address."),
     access: Access,
     output: options.Output = None,

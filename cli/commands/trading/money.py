@@ -58,7 +58,7 @@ def positions(
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
-    """Lists the positions in contracts, with their value and profit at the last trade."""
+    """Lists the positions in contracts, with their value and profit at the last trade's price."""
     found = talk(
         access,
         lambda client: of_account(client, account, client.positions(account=account, symbol=symbol, **read._asdict())),
@@ -100,7 +100,7 @@ submits(
     "add asset",
     AddAsset,
     "Adds an asset, which accounts can then have: a currency, a coin or a share.",
-    decimals="How many decimals its amounts have. Until the asset is in use, add it again to correct them.",
+    decimals="The number of decimals in amounts. To change it for an unused asset, add the asset again.",
 )
 
 

@@ -41,9 +41,9 @@ Order = Annotated[
         NewOrder,
         account=ORDER_NAME["account"],
         client_order_id="Your id for the order or linked group. If a submission fails, repeat it with the same id.",
-        order_type="Default: limit. limit and stop_limit need --price; stop and stop_limit need --stop-price or "
-        "--trailing-percent.",
-        time_in_force="Time in force. Default: gtc; ioc for a market order, gtd with --expire-time.",
+        order_type="The order type (default: limit). limit and stop_limit need --price; stop and stop_limit need "
+        "--stop-price or --trailing-percent.",
+        time_in_force="Time in force. Default: ioc for market orders, gtd with --expire-time, otherwise gtc.",
         post_only="Refuse the order if it would trade at once.",
         self_trade_prevention="What to do instead of trading with your own order. Default: the instrument's mode.",
     ),
@@ -56,19 +56,19 @@ Replacement = Annotated[Any, options.fields_of_command(ReplaceOrder, **ORDER_NAM
 def submit(
     *,
     context: typer.Context,
-    words: list[str] | None = typer.Argument(None, metavar="ORDER", help="SIDE QUANTITY SYMBOL @ PRICE, or options."),
+    words: list[str] | None = typer.Argument(None, metavar="ORDER", help="The order, such as buy 10 ACME @ 100."),
     order: Order,
     links: Links,
     wait: str = options.choice(
         "--wait",
         ["committed", "pending"],
-        "committed: wait for the result. pending: return as soon as the node has the order.",
+        "When to return: with the result (committed), or once the node has the order (pending).",
         default="committed",
     ),
     timeout_s: float = options.duration("--timeout", "How many seconds to wait for the result.", default=WAIT_S),
     dry_run: bool = options.flag("--dry-run", "Submit nothing. Estimate what would happen with the book as it is."),
     file: str | None = options.text(
-        "--file", "FILE", "Submit the orders in this file: JSON lines, CSV, Excel, FIX. - reads standard input."
+        "--file", "FILE", "Submit the orders in this JSON lines, CSV, Excel or FIX file. Use - for standard input."
     ),
     batch: str | None = options.text(
         "--batch",
@@ -77,7 +77,7 @@ def submit(
     ),
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a --file column: price=Bid."),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column, as in price=Bid."),
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:

@@ -37,7 +37,7 @@ def fill(
 def balance(
     *,
     at: int | None = options.text(
-        "--at", "TIME", "Use balances just before this time. Default: now.", parser=options.bound
+        "--at", "TIME", "Certify the balances as of just before this time. Default: now.", parser=options.bound
     ),
     account: str | None = options.text("--account", "ACCOUNT", _ACCOUNT),
     access: Access,
@@ -63,7 +63,7 @@ def check(
 ) -> None:
     """Checks a receipt offline, and prints what is signed.
 
-    The exit code is 1 if it is not valid. It is 3 if former voting nodes signed it, and --voters cannot verify them.
+    The exit code is 1 if it is not valid. It is 3 if its signers are former voting nodes that --voters cannot confirm.
     """
     from raftbook.notary.notes import Note
     from raftbook.notary.receipts import list_that_signed

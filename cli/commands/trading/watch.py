@@ -49,15 +49,15 @@ def watch(
     channel: str = options.choice(
         "--channel",
         CHANNELS,
-        "book: price levels; trades; l3: every order in the book; orders, balances, positions: those of --account.",
+        "The feed: book (price levels), trades, l3 (all orders), or an account's orders, balances or positions.",
         default="book",
     ),
     account: str | None = options.text(
-        "--account", "ACCOUNT", "With --channel orders, balances or positions. Default: the only account of your key."
+        "--account", "ACCOUNT", "Whose orders, balances or positions to watch. Default: your API key's only account."
     ),
     from_sequence: int | None = options.number(
         "--from-sequence",
-        "Continue after this sequence, the last that you saw, instead of starting with a snapshot.",
+        "Resume after this sequence number, instead of starting with a snapshot.",
         least=0,
     ),
     interval_ms: int | None = options.text(
@@ -65,7 +65,7 @@ def watch(
     ),
     limit: int | None = options.number("--limit", "Stop after this many messages."),
     follow: bool = options.flag(
-        "--follow/--no-follow", "Wait for new messages, or stop after the latest one.", default=True
+        "--follow/--no-follow", "--follow waits for new messages. --no-follow stops after the latest.", default=True
     ),
     access: Access,
     output: options.Output = None,
