@@ -1,4 +1,4 @@
-"""`raftbook demo --keep`: a three-node sandbox with the demo's instrument in addition to the usual ones."""
+"""`raftbook demo --keep`: a three-node sandbox that trades the sandbox's instruments and the demo's ACME."""
 
 from __future__ import annotations
 

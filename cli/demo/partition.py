@@ -48,7 +48,7 @@ class Partition(NamedTuple):
 
 
 async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: Callable[[str], None]) -> Partition:
-    """Cuts the leader off, sends it an order, heals the partition, and waits for the result. `say` gets each phase."""
+    """Cuts the leader off, sends it an order, reconnects it, and awaits the result. `say` gets progress messages."""
     cluster, (alice, bob, carol) = door.cluster, ACCOUNTS
 
     def order(account: str, side: Side) -> NewOrder:

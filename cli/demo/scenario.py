@@ -36,7 +36,7 @@ from raftbook.vocabulary.types import Number
 NODES: Final = 3
 TRADERS_PER_NODE: Final = 2
 INSTANCE: Final = "instance"
-"""The process name and folder name of the participant's instance, a replica that the demo runs beside the nodes."""
+"""The name of the process and folder of the demo's "instance": a participant's own replica of the books."""
 AT_INSTANCE: Final = NODES * TRADERS_PER_NODE
 """The index of the trader who sends orders through the participant's instance instead of a node."""
 START_DEADLINE_S: Final = 60.0
@@ -47,7 +47,7 @@ ANSWER_S: Final = 10.0
 REFRESH_S: Final = 0.5
 BOOK_DEPTH: Final = 5
 RESERVE_BYTES: Final = 1 << 20
-"""The disk reserve of each node. It is small, since the folder is kept after a failure."""
+"""The disk space that each node sets aside for a full disk. It is small, since a failed demo keeps its files."""
 
 
 def money_market() -> dict[str, Any]:
@@ -111,7 +111,7 @@ class Run:
     async def fail_over(self, *, in_order: bool = False) -> None:
         """Kills the leader. Returns when another node leads, and the killed node is back and has caught up.
 
-        With `in_order`, all traders leave the leader first, so that no command is submitted twice.
+        With `in_order`, all traders first switch to other nodes, so that no command has to be resent.
         """
         cluster = self.cluster
         leader = await cluster.wait_for_leader(deadline_s=START_DEADLINE_S)
@@ -164,7 +164,7 @@ class Run:
 
 MINIMUM_FAILOVERS: Final = 2
 MAX_COMMANDS: Final = 500_000
-"""Keeps the logs small. They are never truncated, since the check at the end needs all entries."""
+"""The most commands that the demo generates. The final check needs the whole log, so the log must stay small."""
 SNAPSHOT_ENTRIES: Final = 100
 """Log entries between snapshots. The number is small, so that a killed node restarts quickly."""
 KEPT_ENTRIES: Final = 1 << 40
@@ -185,7 +185,7 @@ class Plan(NamedTuple):
 
 
 class OwnCheck(NamedTuple):
-    """What a participant verified with its own instance (a replica): confirmed blocks, the book, a fill's receipt."""
+    """The results of a participant's audit with its own replica: signed market data, the book, and a fill's receipt."""
 
     confirmed_blocks: int
     has_same_book: bool
@@ -275,7 +275,7 @@ async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url
     async with run.door() as door, at_instance:
         if recorded:
             flow = (command._replace(not_after=time.time_ns() + RECORDED_LIFETIME_NS) for command in recorded)
-            # Any node takes orders; this one is probably a follower.
+            # Node n2 is probably a follower, which is fine: every node takes orders.
             run.traders.append(Trader(door, "n2", flow, math.inf))
         else:
             run.add_traders(door, at_instance, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
@@ -304,7 +304,7 @@ async def _books(run: Run, instance_url: str, **options: Any) -> dict[str, Mappi
 
 
 async def _check_as_participant(run: Run, instance_url: str) -> OwnCheck:
-    """Waits until the voters have confirmed the instance's blocks, then verifies the receipt of the last trade."""
+    """Waits until the voters have signed all data of the participant's replica, then checks books and a receipt."""
     cluster = run.cluster
     books = await _books(run, instance_url, level=3, depth="all")
     async with RaftbookClient(instance_url) as own:
@@ -334,8 +334,8 @@ async def _fail_leaders(plan: Plan, run: Run, trading: asyncio.Future[Any]) -> N
         await asyncio.wait((trading,), timeout=max(0.0, next_kill - time.monotonic()))
         if trading.done() and (trading.exception() is not None or is_enough):
             break
-        # A replace that is submitted twice would cost an order its place in the queue. So the client that submits
-        # recorded orders leaves the leader before the kill. Generated orders need no such care.
+        # A resent replace would cost an order its queue position, and so change a recorded market. To avoid resends,
+        # the client of a recording switches to another node before the leader is killed.
         await run.fail_over(in_order=plan.data is not None)
     await asyncio.wait((trading,), timeout=max(0.0, end - time.monotonic()))
 

@@ -29,9 +29,9 @@ from raftbook.errors import (
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER
 
 RETRY_S: Final = 1.0
-"""The pause before a retry. Backoff at most doubles it, since only a retry shows that the failure is over."""
+"""The pause before a retry. Backoff at most doubles it, so that copying resumes soon after an outage."""
 PATIENCE_S: Final = 60.0
-"""The copier gives up if the database refuses it for this long. With `--once`, the limit applies to any failure."""
+"""The copier gives up after the database has refused it for this long; with `--once`, after any failure this long."""
 _WAIT_S: Final = 5.0
 _MOST_BALANCES: Final = 200_000
 
@@ -88,7 +88,7 @@ class Copier:
         await asyncio.sleep(backoff_s(self._failures, RETRY_S, 2 * RETRY_S) if self._failures else RETRY_S)
 
     def _has_lasted(self, error: RaftbookError) -> bool:
-        """Records a failure, and returns whether to give up. Without `--once`, only consecutive refusals count."""
+        """Records a failure, and returns whether the failures have lasted long enough to give up (see PATIENCE_S)."""
         now = time.monotonic()
         if self._failing_since is None:
             self._failing_since, self._refused_since = now, None
@@ -101,7 +101,7 @@ class Copier:
         position = await self._begin()
         assert self._committed_index is not None
         if position.log_index > self._committed_index:
-            await self._next(position)  # Nothing may be left to copy, but check that the node accepts our cursor.
+            await self._next(position)  # Already caught up, but still check that the node accepts our cursor.
         while not self._is_once or position.log_index <= self._committed_index:
             answer = await self._next(position)
             stretch = cast("Json", answer.document)
@@ -162,7 +162,7 @@ class Copier:
             )
             return await self._begin()
         self._database.restore_views()
-        # An earlier release's copier did not mark corrected rows. Mark them now: this response lists all corrections.
+        # Older releases did not mark corrected trades in the copy. This response lists them all, so mark them now.
         first_stretch = cast("Json", answer.document)
         if "corrected_trades" in first_stretch or "corrected_prices" in first_stretch:
             self._database.write(position, position, {}, first_stretch)
@@ -204,7 +204,7 @@ class Copier:
 
     def _check_origin(self, position: Position, answer: Answer) -> None:
         (cluster, accounts), name = _origin_of(answer), self._database.name
-        # A cluster has an id only from a certain feature level on, so the copy may have stored only its name.
+        # Accept the cluster's id or its name: a copy begun before the cluster had an id has stored the name.
         if position.cluster not in (cluster, answer.headers[CLUSTER_HEADER]):
             raise WrongHistoryError(
                 f"{name} is a copy of the cluster {position.cluster}, and this one is {cluster}: another one, or "
@@ -217,7 +217,7 @@ class Copier:
             )
 
     async def _next(self, position: Position) -> Answer:
-        """Fetches the next range of rows. If no node has them, returns the response whose gap ends first."""
+        """Fetches the next rows. If no node has them, raises, or with --accept-gaps returns where the rows resume."""
         answer = await next_stretch(self._client, position.cursor)
         self._check_origin(position, answer)
         if resumes_at(answer) and not self._accepts_gaps:
@@ -228,7 +228,7 @@ class Copier:
         return answer
 
     async def _learn_balances(self, answer: Answer, position: Position) -> int:
-        """Caches the opening balance of each (account, asset) in the response. Returns how many are new to the copy."""
+        """Caches the starting balance of each (account, asset) in `answer`. Returns how many pairs the copy lacks."""
         first_lines = holdings_in(cast("Json", answer.document))
         if len(self._balances) > _MOST_BALANCES:
             self._balances.clear()

@@ -87,9 +87,9 @@ class Database:
         return position
 
     def upgrade(self, version: int) -> None:
-        """Upgrades the tables from `version` and marks past refunds, unless another copier has just done so."""
+        """Upgrades the tables from schema `version`, unless another copier has just done so."""
         with self._driver.transaction():
-            # Update the version first: this waits for an older copier's current write, and makes its next write fail.
+            # Update the version first, to lock out older copiers: their current write finishes, and the next fails.
             if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
                 self._driver.begin_change()
                 self._add_to_version(version)
@@ -134,7 +134,7 @@ class Database:
         return found
 
     def write(self, before: Position, after: Position, rows: Mapping[str, list[Row]], stretch: Json) -> bool:
-        """Inserts `rows`, marks corrected rows, and moves the position. Returns False if it is no longer `before`."""
+        """Writes `rows` and moves the position to `after`. Returns False if the stored position is not `before`."""
         driver = self._driver
         assignments = ", ".join(f'"{name}" = ?' for name in Position._fields)
         condition = " AND ".join(f'"{name}" = ?' for name in Position._fields)
@@ -169,7 +169,7 @@ class Database:
         self._mark_refunded({line["symbol"] for line in stretch["ledger"] if line["cause"] == "refund"})
 
     def _mark_refunded(self, symbols: Iterable[str]) -> None:
-        """Sets `refunded` on these contracts' fills and settlements. Fills have no symbol index, so it uses trades."""
+        """Sets `refunded` on these contracts' fills and settlements. Fills are found via trades, to use an index."""
         conditions = {
             "fills": "trade_id IN (SELECT trade_id FROM trades WHERE symbol = ?)",
             "settlements": "symbol = ?",

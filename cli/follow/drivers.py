@@ -65,7 +65,7 @@ _REFUSED_LOGIN: Final = re.compile(
 )
 """Matches the text of a refused login, since libpq gives no SQLSTATE for it. Other failed connections are retried."""
 _OF_THE_USER: Final = ("role", "search_path", "statement_timeout", "lock_timeout", "default_transaction_read_only")
-"""Settings that another program may have changed in a pooled session. Each transaction uses their defaults."""
+"""Settings that each transaction resets, since another program may have changed them on a pooled connection."""
 _CREATION_LOCK: Final = int.from_bytes(b"raftbook")
 
 
@@ -94,7 +94,7 @@ class Driver(Protocol):
         """Takes a lock until the transaction ends, so that only one process creates the tables."""
 
     def begin_change(self) -> None:
-        """Limits this transaction's wait for locks. New readers of a table queue behind a waiting ALTER TABLE."""
+        """Sets a lock timeout for a schema change, since a waiting ALTER TABLE blocks new readers of the table."""
 
     def add_views(self, *, are_new: bool) -> None:
         """Creates the missing views; call it after adding columns. With `are_new`, an existing view is an error."""
@@ -138,7 +138,7 @@ class Sqlite:
         self._connection: Any = None
 
     def _check_rights(self) -> None:
-        """Raises if a database file is read-only. SQLite would leave read-only side files that block the next start."""
+        """Raises if a database file is read-only. SQLite would create read-only -wal and -shm files, and fail later."""
         files = (f"{os.path.realpath(self.name)}{ending}" for ending in ("", "-wal", "-shm"))
         if closed := [file for file in files if os.access(file, os.F_OK) and not os.access(file, os.W_OK)]:
             raise DatabaseError(f"this user must be able to write {' and '.join(closed)}; use chmod or chown")
@@ -267,9 +267,9 @@ class Postgres:
         self._has_connected = True
 
     def _set_up_transaction(self) -> None:
-        """Applies this transaction's settings. The idle timeout makes a hung copier lose its locks."""
+        """Applies this transaction's settings. If the copier hangs, the idle timeout releases its locks."""
         defaults = "".join(f"SET LOCAL {name} TO DEFAULT; " for name in _OF_THE_USER)
-        # Set the name only for this transaction: a pooler would pass it on to other programs.
+        # SET LOCAL, since a connection pooler would pass a session's application name on to other programs.
         name = "" if self._is_named else "SET LOCAL application_name = raftbook; "
         self.execute(f"{defaults}{name}SET LOCAL idle_in_transaction_session_timeout = '{_LOCK_S}s'")
         self._schema = self._schema or self.execute("SELECT current_schema()")[0][0] or "public"
@@ -324,7 +324,7 @@ class Postgres:
                 copy.write_row(row)
 
     def columns_of(self, table: str) -> list[str]:
-        """Returns the table's columns. It names the schema, so that missing rights raise instead of hiding tables."""
+        """Returns the table's columns. With the schema named, missing rights raise an error instead of giving []."""
         sql = (
             "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(quote_ident(?) || '.' || ?) "
             "AND attnum > 0 AND NOT attisdropped"

@@ -17,7 +17,7 @@ _TELL_S: Final = 10.0
 
 
 class Lag:
-    """Tracks the copy's lag. `tells_progress` prints it every 10 s while behind; `tells_end` prints when caught up."""
+    """Tracks the copy's lag. With `tells_progress`, prints it every 10 s; with `tells_end`, reports catching up."""
 
     def __init__(self, *, tells_progress: bool, tells_end: bool) -> None:
         self._tells_progress, self._tells_end = tells_progress, tells_end

@@ -45,7 +45,7 @@ class Table(NamedTuple):
 
 
 class Position(NamedTuple):
-    """How far the copy has got: the only row of the POSITION table. It has all log entries before `log_index`.
+    """The copy's progress, stored as the only row of POSITION. All log entries before `log_index` are copied.
 
     `cursor` requests the next rows. `accounts` lists the API key's accounts, or is `*`. Each `_id` field is its table's
     highest `id`. `balance_count` is the expected number of rows in BALANCES, to detect deletions.

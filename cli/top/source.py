@@ -21,7 +21,7 @@ TOTALS: Final = {"orders": "orders_accepted", "trades": "trades_executed", "subm
 
 
 class Source:
-    """Reads from any node that answers. All nodes have the same counters, so the rates continue at another node."""
+    """Reads from any node that answers. All nodes have the same counters, so switching nodes keeps the rates right."""
 
     def __init__(self, client: RaftbookClient) -> None:
         self.client = client
@@ -32,7 +32,7 @@ class Source:
         """Returns the data for one refresh of the screen. Raises UnreachableError or ProblemError if no node has it."""
         tickers = await self.client.tickers(ended=ENDED_SHOWN)
         stale_since = self.client.stale_since
-        # Read the cluster status after the tickers: that request moves the client off a node without a majority.
+        # Read the tickers first: if the node has no majority, that request makes the client switch to another node.
         cluster = await self.client.cluster()
         overview = self.overview(self.client.url, cluster, tickers, time.monotonic())
         return overview if stale_since is None else {**overview, "stale_since": stale_since}

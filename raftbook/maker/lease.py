@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 RENEW_S: Final = 2
 LEASE_S: Final = 8
 GUARD_S: Final = 30
-"""The `cancel_after` timeout: a silent maker's quotes are canceled after this time. A quicker restart leaves no gap."""
+"""The exchange cancels the quotes if the maker is silent for this long. A maker that restarts sooner keeps them."""
 _CLAIM_S: Final = 1
 _SECOND: Final = 10**9
 
@@ -42,7 +42,7 @@ class Lease:
 
     @property
     def is_guarding(self) -> bool:
-        """Whether the `cancel_after` timer is still running, so that a renewal keeps the quotes."""
+        """Whether the exchange's `cancel_after` timer has not fired yet, so that the quotes are still in the book."""
         return self._client.log_time_now < self.renewed_at + GUARD_S * _SECOND
 
     async def acquire(self) -> None:
@@ -70,7 +70,7 @@ class Lease:
         return await self._client.submit_many([{**command, **fence} for command in commands], wait_s=LEASE_S)
 
     async def _wait_until_free(self) -> int:
-        """Waits until nobody holds the lease, and returns that time. Allows for one late renewal by a dead holder."""
+        """Waits until nobody renews the lease, and returns the time. One renewal is tolerated: it may be a late one."""
         seen = await self._cancel_at()
         for _ in range(2):
             if seen is not None:

@@ -1,7 +1,7 @@
 """Keeps the quotes from rule.py in the books. When a market changes, it cancels, reads its positions and quotes again.
 
-The maker has no order open or in flight in a market while it reads the positions. The loss limit depends only on this
-ordering. The state that the maker remembers merely saves work.
+The maker has no order open or in flight in a market while it reads the positions. That alone guarantees the loss
+limit. Everything that the maker remembers is only a cache.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _SECOND_MAKER: Final = (
 
 @dataclass
 class _Market:
-    """A question with one symbol per answer, or a single contract. `left` lists the symbols not yet ruled out."""
+    """A market to quote: a contract, or a question with a symbol per answer. `left` has the answers still possible."""
 
     name: str
     asset: str
@@ -197,7 +197,7 @@ class Maker:
         await self._fund()
 
     async def _fund(self) -> None:
-        """Marks markets as funded while the money lasts. Markets already traded go first, so a restart keeps them."""
+        """Picks the markets that the balance can fund. Those with positions go first, so a restart keeps them."""
         balances = await self._read(self._client.balances, account=self._account)
         spare = {one["asset"]: Decimal(one["free"]) + Decimal(one["held"]) for one in balances}
         before, self._free = self._free, {one["asset"]: Decimal(one["free"]) for one in balances}
@@ -213,12 +213,12 @@ class Maker:
             lacking[asset] = lacking.get(asset, 0) + need
             deposit = f"raftbook deposit {lacking[asset] - spare[asset]:f} {asset} --account {self._account}"
             trouble = {"money": f"{self._account} has too little money to quote; lower the subsidy, or run `{deposit}`"}
-            if self._lease.is_held:  # Before the lease is taken, `check` reports the lack of money.
+            if self._lease.is_held:  # During startup, `check` reports the lack of money instead.
                 self._report(market, trouble)
             market.troubles = trouble
 
     async def _count_orders(self) -> None:
-        """Divides the open-order limit among the symbols. Detects quotes canceled by others or left by an old maker."""
+        """Splits the account's open-order limit among the symbols, and detects missing or leftover quotes."""
         (usage,) = await self._read(self._client.usage, account=self._account)
         markets = [market for market in self._markets.values() if market.is_funded]
         symbols = {symbol for market in markets for symbol in self._open_symbols(market)}
@@ -253,7 +253,7 @@ class Maker:
             return
         market.open_orders = 0
         await self._read_positions()
-        if len(market.symbols) > 1:  # Read the answers after the positions: ruling out an answer removes its position.
+        if len(market.symbols) > 1:  # Reread the answers: a position may be gone because its answer was ruled out.
             questions = await self._read(self._client.questions, ended=0)
             market.left = next((_market_of(one).left for one in questions if one["question"] == market.name), [])
         orders, prices, troubles = self._plan(market, await self._profit_of_ruled_out(market))
@@ -278,7 +278,7 @@ class Maker:
     def _plan(
         self, market: _Market, profit: Decimal | None
     ) -> tuple[list[dict[str, object]], dict[str, str], dict[str, str]]:
-        """Returns (orders with the best prices first, price by symbol, message for the operator by cause)."""
+        """Returns (the orders to enter, best prices first; {symbol: price}; {problem: message for the operator})."""
         if len(market.left) < min(2, len(market.symbols)):
             return [], {}, {"decided": "the result is known, so the maker stops"}
         if profit is None:
@@ -336,7 +336,7 @@ class Maker:
                 raise
         events = await self._read(client.settlements, account=self._account, symbol=symbol)
         if not events and events.complete_from:
-            # Payouts come after the last trade. If the history database has that trade, it has all payouts.
+            # The history database lacks old rows. It has all payouts only if it has the last trade.
             trades = await self._read(client.trades, symbol=symbol, limit=1)
             if all(one["log_index"] < events.complete_from for one in trades):
                 return None

@@ -27,7 +27,7 @@ _UNLIMITED: Final = 2**62
 
 
 class Terms(NamedTuple):
-    """A contract's range and limits, counted in ticks and lots. `fee` is a fraction of the smaller side's stake."""
+    """A contract's range and limits, in ticks and lots. `fee` is a fraction of the cheaper side's collateral."""
 
     floor: Decimal
     tick: Decimal
@@ -105,8 +105,8 @@ def ladder(
 ) -> Iterator[tuple[Decimal, Decimal]]:
     """Yields (price, quantity) of one side's orders, best first. The price gaps widen away from the best price.
 
-    An order's size is the lots that move the cost curve's price to the order's price less the fee, rounded down. A bid
-    is computed as an offer of the opposite outcome.
+    Each order is just large enough that its fill moves the maker's fair price to the order's price net of fees, rounded
+    down to whole lots. A bid is computed as an offer of the opposite outcome.
     """
     sign, ticks = (1 if side == "sell" else -1), terms.ticks
     lots_per_odds = liquidity / float(terms.width * terms.lot)

@@ -36,7 +36,7 @@ class Door(ABC):
         await self.aclose()
 
     async def send(self, node_id: str, records: Sequence[Record], wait_s: float = WAIT_S) -> list[Attempt]:
-        """Sends each record's command once. Raises ProblemError for commands that every node would refuse."""
+        """Sends each record's command once. Raises ProblemError if a command is invalid, so retrying is useless."""
         attempts = [self.ledger.attempt(record, None if self.chooses_nodes else node_id) for record in records]
         await self._send(node_id, [record.command for record in records], attempts, wait_s)
         return attempts
@@ -58,7 +58,7 @@ def note_failure(attempts: Sequence[Attempt], error: Exception) -> None:
 class HttpDoor(Door):
     """Sends commands to the /v1 HTTP API, one request per batch. `options` go to RaftbookClient.
 
-    With `collects`, it waits for pending commands as long as their node answers, so that they are not sent twice.
+    With `collects`, it polls for the result of a pending command instead of resending it, while the node responds.
     """
 
     def __init__(

@@ -52,7 +52,7 @@ PROJECT_FOLDER: Final = Path(__file__).resolve().parents[3]
 STOP_TIMEOUT_S: Final = 20.0
 JOIN_DEADLINE_S: Final = 60.0
 LONGEST_ROUND_S: Final = 3.0
-"""The most that one polling round counts toward a deadline. A longer round means this process was suspended."""
+"""A polling round counts at most this long toward a deadline, so that suspending this process causes no timeout."""
 LOG_TAIL_LINES: Final = 12
 FOUNDS_AT_ONCE: Final = {"RAFTBOOK_RAFT_FOUNDING_WAIT_S": "0"}
 """Environment that makes nodes form a new cluster at once, without first waiting to hear from an existing one."""
@@ -95,7 +95,7 @@ class LocalCluster:
     """Starts, stops and polls local nodes. `folder` holds their configurations, data folders and log files."""
 
     module = "cli"
-    """The Python module that a node's process runs. A cluster with a PeerNetwork sets it to peer_routes."""
+    """The module that each node runs with `python -m`. Clusters with proxied links use peer_routes instead."""
     poll_interval_s = 0.02
 
     def __init__(
@@ -331,7 +331,7 @@ class LocalCluster:
         await self.wait_until(is_ready, deadline_s=deadline_s, awaited=f"{node_id} to catch up")
 
     async def wait_for_instance(self, url: str, *, deadline_s: float) -> dict[str, Any]:
-        """Returns the status of the participant's instance at `url` once all its blocks are confirmed. Sends no key."""
+        """Waits until the voters have signed all data of the replica at `url`, and returns its status. Uses no key."""
         give_up_at, status = time.monotonic() + deadline_s, {}
         async with httpx.AsyncClient(trust_env=False) as client:
             while time.monotonic() < give_up_at:
@@ -407,7 +407,7 @@ def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
 
 @contextlib.contextmanager
 def ended_at_once() -> Iterator[None]:
-    """Makes a signal exit at once. Use it within `run_until_ended`, for code that neither awaits nor spawns."""
+    """Makes signals exit the process immediately. For code in `run_until_ended` that neither awaits nor spawns."""
     usual = {
         number: signal.signal(number, lambda number, _: sys.exit(128 + number))
         for number in (signal.SIGINT, *END_SIGNALS)

@@ -142,7 +142,7 @@ _DUPLICATED: Final = "orders were entered more than once"
 
 
 class _Copy(NamedTuple):
-    """One execution of a trader's command, which may have been resent. `answer` is the response that it implies."""
+    """One execution of a command; a resent command may have several. `answer` is what the trader should be told."""
 
     node_id: str
     log_index: int
@@ -213,7 +213,7 @@ class _Check:
             self._require(_were_sent(copies, attempts), "commands were executed more often than sent", command)
         added, instruments = self.counts["instruments"], self.state.exchange.instruments
         self._require(added == len(instruments), "instruments were added twice", list(instruments))
-        # Skip this check after a removal: `raftbook cluster remove-node` makes linearizable reads of its own.
+        # Each Tick must come from a trader's linearizable read. Node removals add Ticks too, so skip the check then.
         ticks, reads = self.counts["ticks"], self._ledger.barriers
         if reads is not None and not self.counts["removals"]:
             self._require(ticks <= reads, "excess of ticks", f"{ticks} for {reads} linearizable reads")
@@ -227,7 +227,7 @@ class _Check:
             self._require(wrong is None, "FIX sessions got other reports than the log has", (account, wrong))
 
     def _confirmed(self, record: Record) -> Iterator[tuple[Attempt, list[_Copy]]]:
-        """Checks each definite answer, and yields its attempt with the executions that match the answer."""
+        """Checks the command's final responses against the log. Yields (attempt, executions matching its response)."""
         command = record.command
         if self._ledger.expects_answers:
             self._require(record.is_settled, "commands never got a definite answer", command)
@@ -266,9 +266,10 @@ def _name_of(command: Command) -> _Name | None:
 
 
 def _were_sent(copies: Sequence[_Copy], attempts: Sequence[Attempt]) -> bool:
-    """Returns whether the attempts account for all executions of a command.
+    """Returns whether the command was sent often enough to explain all its executions.
 
-    An attempt at a known node accounts for one. An attempt without a node id, for any number that share a `not_after`.
+    An attempt at a known node explains one execution. If the client library chose the node, it may have resent the
+    command, so that attempt explains all executions with the same `not_after`.
     """
     nodes = [attempt.node_id for attempt in attempts if attempt.outcome != "refused"]
     others = set()
@@ -291,8 +292,8 @@ def _tells_of(attempt: Attempt, answer: DefiniteAnswer, copy: _Copy) -> bool:
 def _may_outlive(refused: _Copy, entered: _Copy, record: Record) -> bool:
     """Returns whether it is legitimate that a resent order was entered after an earlier copy was refused.
 
-    An unanswered attempt may wait in a paused node, with a later `not_after`. The engine remembers the refusal only
-    until log time has passed the `not_after` of the refused copy.
+    The engine forgets a refusal once the refused copy's `not_after` has passed. Another copy with a later `not_after`
+    may have waited that long in a paused node, and is then entered as a new order.
     """
     return (
         any(one.node_id in (None, entered.node_id) and one.outcome == "unknown" for one in record.attempts)

@@ -150,7 +150,7 @@ class TcpProxy:
     async def _carry(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, gate: asyncio.Event, way_back: asyncio.Event
     ) -> None:
-        """Forwards one direction until EOF. If the connection breaks, OSError is raised only once the link is uncut."""
+        """Forwards one direction until EOF. An OSError that occurs during a cut is raised only after `heal`."""
         on_the_way: asyncio.Queue[tuple[float, bytes | OSError]] = asyncio.Queue(_CHUNKS_ON_THE_WAY)
 
         async def deliver() -> None:

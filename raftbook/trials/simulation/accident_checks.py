@@ -38,7 +38,7 @@ from raftbook.vocabulary.execution import EntryResult
 WRITTEN_DOWN_S: Final = 1.0
 """The time within which a node must store a commit index that it knows."""
 CONNECTING_S: Final = 0.01
-"""The two ends learn of a connection within this time of each other."""
+"""The most time between the moments at which the two ends see a new connection."""
 
 ONLY_VOTER: Final = "the only voter was copied or emptied"
 NOT_KNOWN: Final = "no remaining disk knew it as committed"
@@ -78,7 +78,7 @@ class AccidentChecks(Invariants):
         """Maps each entry to the digest of the state on which it was first executed."""
         self._entered_in: dict[tuple[str, int], str | None] = {}
         self._within_reach: dict[str, dict[Machine, int]] = {}
-        """Maps a machine that may found a cluster to {member reachable since its start: that member's start count}."""
+        """For a node that may found a cluster: {existing member that it could always reach: its start count}."""
         self._unreachable_until: dict[str, float] = {}
 
     @property
@@ -130,14 +130,14 @@ class AccidentChecks(Invariants):
         if node.raft.is_trusted and node.journal.last_index == 0:
             for other, life in self._within_reach.pop(node.machine, {}).items():
                 machines = [one for one in self._cluster.nodes.values() if one.node_id in (node.node_id, other.node_id)]
-                is_there = other.is_running and other.life == life and len(machines) == 2  # No node id runs twice.
+                is_there = other.is_running and other.life == life and len(machines) == 2  # 2: neither id has a clone.
                 require(not is_there, f"{node.machine} founds a cluster, though it could reach {other.machine}")
 
     def message_sent(self, node: Machine, peer: str, message: Message) -> None:
         network = self._cluster.network
         if isinstance(message, VoteReply) and message.granted and peer in network.reaching(node.machine):
             heard = self._cluster.nodes[network.machine_of(peer, node.machine)].member.heard.get(node.node_id)
-            # Count only what the peer heard before this connection. Later reports may be from a clone of this node.
+            # Use only reports that the peer got before this connection. Later ones may come from this node's clone.
             if heard is not None and node.has_kept_its_vote and heard.at < node.connected_at[peer] - CONNECTING_S:
                 had_index = heard.report.commit_index
                 require(node.journal.last_index >= had_index, f"{node.machine} votes, but has forgotten {had_index}")
@@ -222,7 +222,7 @@ class AccidentChecks(Invariants):
         # Two machines with one node id never talk to each other.
         others = [node for node in self._cluster.running if node.node_id != leader.node_id]
         knowing = [node for node in others if node.state.watermarks.get(origin, 0) >= sequence]
-        # Ignore nodes of a cluster recovered from this one: it has a new id, and they refuse this leader with an error.
+        # Ignore nodes that `node recover` split off from this cluster: they refuse this leader, and report that.
         knowing = [node for node in knowing if leader.member.identity.cluster_id not in _earlier_ids(node)]
         has_id = leader.member.identity.cluster_id is not None
         if not has_id and any(node.member.identity.cluster_id for node in knowing):

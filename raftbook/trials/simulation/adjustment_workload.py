@@ -78,7 +78,7 @@ class AdjustmentFlow:
         return cast("Command", command)
 
     def _worded(self, exchange: Exchange, number: int) -> Command:
-        """Returns a command for a question with a rules text and an end time. Half of these questions are yes/no."""
+        """Returns a command that adds, trades or manages question `number`, which has rules and an end time."""
         draw, name, texts = self._draw, f"POLL{number}", None if number % 2 else ("New York", "東京")
         if name not in exchange.catalog.questions:
             end_time = exchange.writer.time + draw.randint(1, 60) * SECOND_NS

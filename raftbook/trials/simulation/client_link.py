@@ -42,7 +42,7 @@ WATCH_S: Final = 0.25
 
 
 class Copy(NamedTuple):
-    """A command as it was at one sending. Before a resend, the sender may change its `stamp` and its time limit."""
+    """One transmission of a command. A resend may have another time limit and deduplication `stamp`."""
 
     of: Traced
     command: Command
@@ -119,7 +119,7 @@ class ClientLink:
             self._watch(node, node.life, messages, 0.0)
 
     def repeat_last(self, node: SimulatedNode, wait_s: float) -> None:
-        """Replays the last request that had a deduplication stamp, as a proxy may. The client gets no response."""
+        """Resends the last request with a deduplication stamp, as an HTTP proxy might, and drops the response."""
         if self._last_stamped is not None:
             node.run(partial(self._serve, node, [replace(self._last_stamped, is_answered=True, wait_s=wait_s)]))
 
@@ -131,7 +131,7 @@ class ClientLink:
             self.after(WATCH_S, lambda: self._watch(node, life, messages, waited_s + WATCH_S))
 
     def _go_astray(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
-        """Breaks the connection, so messages arrive late or never. Those with a stamp may also reach another node."""
+        """Breaks the connection: messages arrive late or never. Deduplicated ones may also reach a second node."""
         for message in messages:
             self.after(self._delay_s, partial(message.answer, _lost(node)))
         strays, targets = [replace(message, is_answered=True) for message in messages], [node]

@@ -21,7 +21,7 @@ TIMER_S: Final = 0.001
 
 
 class BatchShell:
-    """Drives a BatchSender for one call or pipeline. Calls `on_idle` whenever no command is outstanding."""
+    """Runs the client library's BatchSender in virtual time. Calls `on_idle` whenever no command is outstanding."""
 
     def __init__(
         self, link: ClientLink, numbering: Numbering | None, terms: Terms, on_idle: Callable[[], None]
@@ -37,7 +37,7 @@ class BatchShell:
         self._step()
 
     def cancel(self) -> None:
-        """Abandons the call, without telling the sender."""
+        """Stops driving the BatchSender, as if the caller's task had been canceled."""
         self._is_canceled = True
         self._step()
 
@@ -75,7 +75,7 @@ class BatchShell:
 
 
 class SessionShell:
-    """Drives a session's Sender, waiting `wait_s` for each command. Calls `on_idle` whenever none is outstanding."""
+    """Runs a client session's Sender in virtual time. Calls `on_idle` whenever no command is outstanding."""
 
     def __init__(
         self, link: ClientLink, numbering: Numbering | None, wait_s: float, on_idle: Callable[[], None]

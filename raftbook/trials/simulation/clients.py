@@ -65,12 +65,12 @@ _USES: Final = {
 WAIT_S: Final = 6.0
 TIMEOUT_S: Final = 1.5
 MODES: Final = (*(Mode.CALL, Mode.PIPELINE, None) * 3, Mode.ONCE)
-"""The client's ways of sending commands, repeated to weight the random choice. None stands for a session."""
+"""The ways in which a client sends commands; None means a session. Repeated entries are drawn more often."""
 FAULT_SHARES: Final = (0.0, 0.02, 0.1)
 UNSTAMPED_SHARE: Final = 0.2
 """The share of clients that never add deduplication stamps to their commands."""
 MOMENTS_S: Final = (0.0, 0.002, 0.03, 0.3)
-"""The delays after which a caller adds the rest of its commands, or cancels."""
+"""The possible delays before a client sends the second part of its commands, or cancels its call."""
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
 CARELESS_SHARE: Final = 0.03
 """The share of orders, cancels and replaces that a client sends without checking that they can succeed."""
@@ -102,7 +102,7 @@ class SimulatedClient:
         self.link = ClientLink(cluster, name)
         self._fault_share = self._random.choice(FAULT_SHARES)
         self._valid_for_s = valid_for_s
-        # All clients use the same sender numbers, so only their API keys tell them apart.
+        # All clients number their senders from 1, to test that deduplication keeps different API keys apart.
         self._numbering = None if self._random.random() < UNSTAMPED_SHARE else Numbering(count(1).__next__)
         self._numbers = count(1)
         self._calls: list[Call] = []
@@ -124,7 +124,7 @@ class SimulatedClient:
         check_calls(self._cluster.checks, self._calls)
 
     def check_progress(self) -> None:
-        """Checks that calls to a healthy cluster get their reports, despite abandoned calls or a lost response."""
+        """Checks that this client still gets reports from a healthy cluster, even if one response is lost."""
         self.link.context = self.link.context._replace(nodes=Nodes(self._urls))
         for loses_reports in (False, True):
             self.link.loses_next_reports = loses_reports

@@ -1,7 +1,7 @@
 """The faults of a simulated cluster, and the Nemesis, which injects them at random.
 
-Each seed enables only some faults, with its own weights. Only a minority of disks may lose data (wipe, bit flip) until
-their nodes have caught up. This holds both for the founding nodes and for the voters listed in each node's log.
+Each run enables a random subset of the faults. Disks may lose data (wipe, bit flip), but a majority stays intact,
+both of the founding nodes and of the voters listed in each node's log.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ SPARED: Final = (NODES_NAME, SIGNING_KEY_NAME)
 """Files that never get bit flips. The node list has no checksum, and a damaged signing key needs an operator."""
 
 SELDOM: Final = frozenset({"create", "rename", "remove", "sync_directory", "truncate"})
-"""Rare operations at which a node can crash. Messages outnumber them 100 to 1, so some crashes target only these."""
+"""Rare disk operations. Some crashes target only these, since a random crash would nearly always hit a message."""
 
 
 class Fault(NamedTuple):
-    """A kind of fault. `do` returns False if it did nothing. `always` marks repair actions, which every seed has."""
+    """A kind of fault. Runs enable a random subset, plus those with `always`. `do` returns False for a no-op."""
 
     weight: float
     do: Callable[[], bool | None]
@@ -52,7 +52,7 @@ class Nemesis:
         self._mix = mix
         self._random = cluster.random
         self._trusted: set[SimulatedNode] = set()
-        """The nodes whose disks hold a log, and everything that they have acknowledged or voted for."""
+        """The nodes whose disks are intact: they hold a log, with every entry and vote that the node has confirmed."""
         self._promoted_at: dict[str, float] = {}
         self._removed_at: dict[str, float] = {}
         """When each node's removal was last requested. The command may reach the log some seconds later."""
@@ -153,7 +153,7 @@ class Nemesis:
         self._later(LOOK_AGAIN_S, self._mind_members)
 
     def _mind_members(self) -> None:
-        """Periodically restarts halted members. A member may have been re-added, or may now be safe to rebuild."""
+        """Periodically restarts the members that have halted, as an operator would."""
         for node in self._cluster.members:
             if not node.is_running and node.failure is not None:
                 self.bring_back(node)
@@ -173,7 +173,7 @@ class Nemesis:
             node.start()
 
     def _may_lose_disk(self, node: SimulatedNode) -> bool:
-        """Returns whether this node's disk may be lost: the intact nodes must be a majority, even after removals.
+        """Returns whether a majority of voters stays intact without this node's disk, even after pending removals.
 
         Most founding nodes must also keep a log, since a majority with empty disks would found a new cluster.
         """
@@ -184,10 +184,10 @@ class Nemesis:
         if name in founders and not is_majority(founders, holders):
             return False
         table = self._cluster.table.values()
-        # Ignore nodes outside the log's membership table: they get no entries, so their voter lists are stale.
+        # Ignore nodes that are not in the membership table: they get no entries, so their voter lists are stale.
         strangers = [one for one in others if table and one.node_id not in self._cluster.table]
         lists = {voters for _, voters in self._lists(node, *strangers) if voters is not None} or {founders}
-        # A leader may promote this node to voter before learning that its disk is lost.
+        # Count this node as a voter if a leader could still promote it, unaware that its disk is lost.
         is_wanted = name in self._recent(self._promoted_at) | {record.node_id for record in table if record.is_voter}
         if is_wanted and (
             node.is_running or any(name in self._cluster.network.connected(one.machine) for one in others)
@@ -410,7 +410,7 @@ class Nemesis:
         sequences: list[int | None] = []
 
         def enter(node: SimulatedNode) -> None:
-            # Skip a blocked node: it would submit the command later, when that may no longer be safe.
+            # Skip a node whose event loop is blocked: it would submit the command later, when it may be unsafe.
             if not node.is_blocked:
                 node.run(lambda: sequences.append(hand_in(node, [command])))
 
@@ -441,7 +441,7 @@ class Nemesis:
         return self._enter(PromoteNode(node_id))
 
     def _remove_node(self) -> bool:
-        """Removes a node, unless another voter has lost its disk: fewer voters might not survive that loss."""
+        """Removes a random node, unless another voter has lost its disk: the rest might then have no majority."""
         node = self._node()
         voters = max(self._lists(), key=lambda listed: listed.index).voters or self._cluster.member_ids
         if not {*voters} - {node.node_id} <= {other.node_id for other in self._trusted}:
@@ -472,7 +472,7 @@ class Nemesis:
     # Clocks and helpers.
 
     def _draw_wrong_clocks(self) -> tuple[str, ...]:
-        """Picks the nodes whose clocks may jump: all, or in 3 of 4 runs a minority, which must not move log time."""
+        """Picks the nodes whose clocks may jump: usually a minority, which must not affect log time; else all."""
         member_ids = self._cluster.member_ids
         if self._random.random() < 0.25:
             return member_ids
@@ -488,7 +488,7 @@ class Nemesis:
 
 
 def _vouched_bytes(name: str, data: bytes) -> int:
-    """Returns how many bytes are known to be durable. In a log, damage after them may look like a torn tail."""
+    """Returns how many leading bytes may get a bit flip. Damage further into a log could look like a torn write."""
     if not is_segment_name(name):
         return len(data)
     reader = SegmentReader(data, None)

@@ -17,9 +17,9 @@ _AnswerT = TypeVar("_AnswerT")
 
 PROBE: Final = CancelAll("probe")
 PENDING_AT_STOP: Final = 36
-"""Commands pending at a clean stop: few enough for any node's queue, but too many for some leaders and entries."""
+"""The commands left pending when a node stops. They fit in any node's queue, but not always in one log entry."""
 GAP_S: Final = 90.0
-"""A history database must fill a gap within this time. It pauses for a minute after a failed attempt."""
+"""The time that a history database gets to fill a gap. It allows for the minute's pause after a failed attempt."""
 
 
 def check_idle(cluster: SimulatedCluster) -> None:
@@ -65,7 +65,7 @@ def check_histories(cluster: SimulatedCluster) -> None:
 
 
 def _replay_begins_at(node: SimulatedNode) -> int:
-    """Returns the index where the node's replay can begin, or MAX_INTEGER if its disk may have bad snapshots."""
+    """Returns the index from which the node can replay its log, or MAX_INTEGER if its disk was damaged."""
     return MAX_INTEGER if node.disk.is_damaged else node.stored().rebuildable_indexes()[-1][0]
 
 

@@ -29,7 +29,7 @@ from raftbook.vocabulary.commands import AddInstrument, NewOrder, SessionLogon, 
 from raftbook.vocabulary.types import MAX_INTEGER, SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
 
 IDLE_SESSIONS: Final = 60
-"""The idle sessions that a burst adds. They shrink each session's share of the stored reports to 32."""
+"""The idle sessions that `_burst` opens. Sessions share the report storage, so each can then keep only 32 reports."""
 BURST: Final = 40
 SOCKET_BYTES: Final = 2_000
 POLL_S: Final = 0.02
@@ -123,7 +123,7 @@ class _Socket:
         if (logon := session.take_logon()) is not None:
             self._logged = self._logged or LoggedSession(session, logon, self, self._ticket, 30.0)
             self._logged.log_on(logon, now)
-        # A real node disconnects whenever it is cut off. Here only non-members do, since only they stay cut off.
+        # A real node drops FIX clients whenever it has no majority. Here only non-members do: members reconnect.
         is_cut_off = not self.node.member.is_ready and self.node not in self._cluster.members
         if self.is_closed or is_cut_off or self.node.member.storage_full:
             session.close("the connection was lost")
@@ -152,7 +152,7 @@ def _report_in(message: Message, cluster: SimulatedCluster) -> Outgoing | None:
 def _lasting_part(report: Outgoing, cluster: SimulatedCluster) -> Outgoing:
     """Returns the report with only the fields that must be identical in a resend.
 
-    An OrderCancelReject takes its order's fields from earlier reports. With CROWDED_FIX, these may be gone by then.
+    A resent OrderCancelReject copies order fields from earlier reports, which a CROWDED_FIX run may have dropped.
     """
     may_lose_order = report.kind == "9" and cluster.settings.closed_orders_kept == CROWDED_ORDERS_KEPT
     left_out = (*_HEADER, *(_OF_ORDER if may_lose_order else ()))
@@ -188,7 +188,7 @@ class FixClient:
         self._is_stopped = True
 
     def _outbox(self) -> list[Outgoing]:
-        """Returns the session's reports. Those that the cluster no longer keeps come from the client's own list."""
+        """Returns all reports of the session: those that the cluster stores, after older ones that this client got."""
         state = max((node.state for node in self._cluster.members), key=lambda state: state.index)
         kept = find_session(state, self._account, None, self._type)
         if kept is None:
@@ -313,7 +313,7 @@ class FixClient:
                     self._answers[message.text(11)] += 1
 
     def _check_mass_cancel(self, name: str, *, is_executed: bool) -> None:
-        """Checks that the session recognizes a resent mass cancel for as long as it keeps an answer to it."""
+        """Checks that a resent mass cancel runs again only if the session has dropped the report of its first run."""
         earlier, self._answered_at[name] = self._answered_at.get(name), len(self.reports)
         if is_executed and earlier is not None:
             assert self._socket is not None

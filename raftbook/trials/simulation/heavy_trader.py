@@ -34,7 +34,7 @@ class HeavyTrader:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self._cluster = cluster
         self._random = draw = random_of(cluster.seed, _NAME)
-        # The allowance of 1,600 makes a log entry so costly that it is cut short. 4,500 exceeds feature level 5's cap.
+        # An allowance of 1,600 lets a log entry hit its work limit. 4,500 exceeds the limit of feature level 5.
         self._most_orders, self._allowance = draw.choice(
             ((300, 200), (300, 200), (50, 1_600), (50, 1_600), (100, 4_500))
         )
@@ -82,8 +82,8 @@ class HeavyTrader:
     def contest(self) -> int:
         """Runs one heavy batch while others trade at each node. Returns their longest wait, in log entries.
 
-        The replay of the whole log (world/replay.py) checks that no work limit has changed their results: from feature
-        level 6 on, the reference engine has no work limit for a command.
+        world/replay.py later checks that the load did not change the others' results. It compares them with the
+        reference engine, which from feature level 6 on never cuts a command short.
         """
         cluster = self._cluster
         leader = cluster.settle()
@@ -106,7 +106,7 @@ class HeavyTrader:
         return max(waits)
 
     def _trade_honestly(self, node: SimulatedNode, is_over: Callable[[], bool], waits: list[int]) -> None:
-        """Enters ordinary orders one by one, below the heavy trader's stops, and appends each wait to `waits`."""
+        """Enters small orders one by one, at a price that triggers no stop, and appends each one's wait to `waits`."""
         cluster, last_index = self._cluster, MAX_INTEGER
 
         def count_from_now() -> None:
@@ -115,7 +115,7 @@ class HeavyTrader:
 
         if node.leads:
             count_from_now()
-        else:  # Allow for the trip to the leader: a single voter can commit dozens of entries meanwhile.
+        else:  # Count from the order's arrival at the leader, which may commit dozens of entries before then.
             cluster.scheduler.after(cluster.settings.delay_s[1], count_from_now)
         side = self._random.choice(tuple(Side))
         order = self._order(f"honest-{side.label}", side, 1, _PRICE - 1)

@@ -161,7 +161,7 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
 
 
 def _act(cluster: SimulatedCluster, nemesis: Nemesis, steps: int, *, has_pre_vote: bool) -> None:
-    """Injects the faults. Only safety is checked meanwhile. Pre-vote is then restored, since progress needs it."""
+    """Runs `steps` fault steps. Pre-vote may be off meanwhile, and is then restored so that the cluster can recover."""
     if not has_pre_vote:
         cluster.note("the network grants every pre-vote")
         cluster.checks.recoveries["a life runs without pre-vote"] += 1
@@ -171,7 +171,7 @@ def _act(cluster: SimulatedCluster, nemesis: Nemesis, steps: int, *, has_pre_vot
 
 
 def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[SimulatedClient], steps: int) -> None:
-    """Skips weeks between periods of trading and faults, then waits until all due instruments are archived."""
+    """Jumps weeks ahead three times, with trading and faults in between. Then waits for old instruments' archiving."""
     for client in clients:
         client.start()
     for _ in range(3):
@@ -190,7 +190,7 @@ def _live_for_months(cluster: SimulatedCluster, nemesis: Nemesis, clients: list[
 
 
 def _let_stamps_expire(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> None:
-    """Resends requests to a cut-off node, and skips days, so their deduplication stamps expire before it rejoins."""
+    """Tests very late duplicates: resends requests to a cut-off node, which rejoins only after three days."""
     leader = cluster.settle()
     if len(leader.raft.voters) < 3:
         return
@@ -217,7 +217,7 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
         is_idle = cluster.is_healthy and all(client.is_idle for client in clients)
         return is_idle and not any(_knows_full_disk(cluster, node) or node.has_work_left for node in cluster.members)
 
-    # Allow time for resends: in some runs the leader's queue is smaller than its peers' (impossible in production).
+    # Some runs give the leader a tiny queue for forwarded commands, so allow time for several rounds of resends.
     rounds = sum(len(node.member.intake) for node in cluster.running) // cluster.settings.intake.peer_max_items
     cluster.wait(is_at_rest, timeout_s=CONVERGENCE_S + rounds * (SPREAD_AFTER_S + REPEAT_AFTER_S) + _appends_s(cluster))
     converged_at = cluster.scheduler.now
@@ -231,7 +231,7 @@ def recover(cluster: SimulatedCluster, clients: list[SimulatedClient]) -> tuple[
 
 
 def _appends_s(cluster: SimulatedCluster) -> float:
-    """Returns the time that the slowest node needs to catch up at one append per round trip, as an observer does."""
+    """Returns the worst-case time for the slowest node to catch up, at one append message per round trip."""
     # Include non-members: the command that adds a node may still be in flight.
     settings, applied = cluster.settings, min(node.state.index for node in cluster.running)
     lacking_bytes = sum(len(one.entry or b"") for index, one in cluster.checks.decided.items() if index > applied)
@@ -240,7 +240,7 @@ def _appends_s(cluster: SimulatedCluster) -> float:
 
 
 def come_to_rest(cluster: SimulatedCluster) -> None:
-    """Waits until the cluster is healthy and has no work left. A last command may arrive while it settles."""
+    """Waits until the cluster is healthy and all submitted commands are executed."""
     cluster.settle()
     cluster.wait(lambda: cluster.is_healthy and not any(node.has_work_left for node in cluster.members))
 
@@ -256,7 +256,7 @@ def _have_executed(cluster: SimulatedCluster, origin: str, sequence: int) -> boo
 
 
 def _probe(cluster: SimulatedCluster, node: SimulatedNode) -> None:
-    """Submits a probe command, and retries while it is refused. A node notices late that its disk has room again."""
+    """Submits a test command, and retries while the node refuses it, as it may for a while after a full disk."""
 
     def enter() -> None:
         if hand_in(node, [PROBE]) is None:

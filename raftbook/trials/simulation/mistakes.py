@@ -12,7 +12,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, IfReached, Number, OrderType,
 
 _ONE: Final = Number(1, 0)
 _ODD: Final = commands.AddInstrument("ODD", 2, 1, Number(5, 2), _ONE, max_notional=Number(1_000, 0))
-"""An instrument whose tick and lot are larger than one unit of their last decimal place."""
+"""An instrument with a tick of 0.05 and a lot of 1, so that a number can have valid decimals and still be refused."""
 _CONTRACTS: Final = ("POWER-1", "POWER-2", "POWER-3")
 """The first contract symbols that venue_workload.py creates."""
 

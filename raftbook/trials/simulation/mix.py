@@ -53,7 +53,7 @@ SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
 
 
 class Mix(NamedTuple):
-    """The choices for one run. `exotic_share` is the share of unusual commands. `faults=None` means random."""
+    """The random choices of one run. `exotic_share` is the share of unusual commands. `faults=None` means random."""
 
     settings: ClusterSettings
     features: frozenset[Feature]
@@ -106,7 +106,7 @@ def _draw_speeds(draw: Random, settings: ClusterSettings) -> ClusterSettings:
     """Draws network delays, from in-rack to worldwide. Some clusters also get slow disks or history databases."""
     delay_s = draw.choices(((0.00005, 0.0002), settings.delay_s, (0.01, 0.02), (0.05, 0.07)), (2, 5, 2, 1))[0]
     sync_s = draw.choices((settings.sync_s, (0.01, 0.04)), (5, 1))[0]
-    if max(delay_s[0], sync_s[0]) >= 0.01:  # With tiny entries, such a cluster would be too slow for its clients.
+    if max(delay_s[0], sync_s[0]) >= 0.01:  # A slow cluster needs large log entries to keep up with its clients.
         settings = settings._replace(sequencer=settings.sequencer._replace(max_entry_commands=256))
     return settings._replace(delay_s=delay_s, sync_s=sync_s, history_pause_s=draw.choice((0.01, 1.0, 3.0)))
 
@@ -120,7 +120,7 @@ def _draw_cluster(draw: Random, count: int, earlier_level: int) -> ClusterSettin
         raft=RaftSettings(
             append_limit_bytes=draw.choice((600, 1 << 20)),
             window_bytes=draw.choice((2_000, 8 << 20)),
-            # Applying takes no virtual time, so a time slice covers either one entry or all of them.
+            # Applying takes no virtual time, so only two cases matter: one entry per loop step, or all.
             apply_slice_s=draw.choice((0.0, 0.005)),
         ),
         snapshot_entries=draw.choice((20, 100, NEVER)),

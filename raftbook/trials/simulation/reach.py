@@ -45,7 +45,7 @@ def never_seen(figures: Figures) -> dict[str, list[str]]:
 
 
 def refused_shares(figures: Figures) -> dict[str, float]:
-    """Returns {reason: refusals of orders, lists, cancels and replaces per new order or list}, largest first."""
+    """Returns {reason: refusal rate}, highest first. The rate is all such refusals divided by all new orders."""
     refused: Counter[str] = Counter()
     for name, times in figures.events.items():
         kind, _, reason = name.partition(": ")

@@ -189,7 +189,7 @@ def _remedy(
 
 @_remedy("only a conflict truncates", PYSYNCOBJ, Comparison, "review_append")
 def _truncating_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
-    """Bug: treats all entries as new, so the log is truncated after `previous` even without a conflict."""
+    """Bug: a follower treats every received entry as new, and so truncates its log even without a conflict."""
     review = review_append(comparison, *arguments)
     previous, _, entries = arguments
     if not isinstance(review, Verified) or previous[0] < comparison._log.base_index:
@@ -458,7 +458,7 @@ def _believing_review(review_append: Any, comparison: Comparison, previous: tupl
 
 @_remedy("a leader has to reach what is committed", ACCIDENT, Comparison, "__init__")
 def _any_length(begin: Any, comparison: Comparison, *arguments: Any) -> None:
-    """Bug: confirms any entries that a snapshot covers, even those of another cluster."""
+    """Bug: a node accepts any entries older than its snapshot as matching, even those of another cluster."""
     begin(comparison, *arguments)
     comparison._has_seen_end = True
 

@@ -82,13 +82,13 @@ def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
 
 
 def _has_restarted(earlier: Traced, later: _Run) -> bool:
-    """Returns whether a node restarted between two requests. Without stamps, the client notices that too late."""
+    """Returns whether `later` ran on a node that had restarted since it took `earlier`, which can reorder them."""
     origin, pending_at = later.dot[0], [origin for origin, _ in earlier.copies]
     return origin not in pending_at and any(one.partition(".")[0] == origin.partition(".")[0] for one in pending_at)
 
 
 def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) -> None:
-    """Checks that no command overtakes an earlier one that got a report, and that a stamped batch skips none."""
+    """Checks that commands ran in the order sent, and that no batch has a gap, where the client library promises it."""
     for earlier, later in combinations(firsts, 2):
         keeps_order = call.mode and not earlier.was_left_out and not _has_restarted(earlier, firsts[later])
         is_promised = firsts[earlier].stamp or firsts[later].stamp or keeps_order

@@ -18,7 +18,7 @@ PLAIN_SYMBOL: Final = "ACME"
 """An instrument without balances. Its schedules never have an end time."""
 FLOOR_TICKS: Final = -60
 CAP_TICKS: Final = 40
-"""The contracts' cap, in ticks. Orders cluster around the price 0, and a few are beyond the floor or the cap."""
+"""The contracts' highest price, in ticks. Orders cluster around 0, and a few are outside the valid range."""
 FIRST_DEPOSIT: Final = Number(600, 0)
 """Each account's initial deposit, which pays for a few orders."""
 
@@ -102,7 +102,7 @@ class VenueFlow(OrderFlow):
         yield from self._add_contract(statuses)
 
     def _schedule(self, symbol: str) -> SetSchedule:
-        """Returns a schedule with a few short phases from now, then trading. Its UTC offset changes during them."""
+        """Returns a schedule of a few short phases that begin now. Its UTC offset changes meanwhile, as for DST."""
         draw, now_s = self._random, self._now() // SECOND_NS
         offset_s = draw.choice((-5, 0, 1)) * 3_600
         offsets = (Offset(0, offset_s), Offset(now_s + draw.randint(1, 4), offset_s + draw.choice((-2, 2, 3_600))))

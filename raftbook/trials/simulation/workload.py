@@ -56,9 +56,9 @@ MARKET_SHARE: Final = 0.03
 IOC_SHARE: Final = 0.06
 FOK_SHARE: Final = 0.01
 POST_ONLY_SHARE: Final = 0.10
-"""The share of post-only orders among limit orders that may rest. The shares above are of all commands."""
+"""The share of post-only orders among the limit orders that may rest, not among all commands."""
 RETURN_SHARE: Final = 0.05
-"""The chance that the next command resumes trading, while the flow has a market halted, closed or in an auction."""
+"""While this flow has a market halted, closed or in an auction: the chance that its next command resumes trading."""
 
 BURST_GOES_ON: Final = 0.85
 SIDE_PERSISTS: Final = 0.60
@@ -74,7 +74,7 @@ LOWEST_MIDDLE_TICKS: Final = 1_000
 
 MONEY: Final = "USD"
 MONEY_DECIMALS: Final = 4
-"""Money has two more decimals than prices, few enough that fees must be rounded."""
+"""The decimals of money. With only two more than prices have, fees must be rounded, which tests the rounding."""
 FIRST_DEPOSIT_ORDERS: Final = 10
 """An account's initial deposits pay for about this many orders, so some orders are refused for lack of funds."""
 
@@ -333,7 +333,7 @@ class OrderFlow:
         return replace._replace(display_quantity=Number(display_quantity, 0))
 
     def _change_status(self, market: Market) -> Command:
-        """Begins an auction or a halt, or ends an auction that another flow or volatility may have begun."""
+        """Returns a command that begins an auction or a halt, or that resumes trading."""
         if market.status is not TradingStatus.TRADING or self._random.random() < 0.5:
             return self._go_on_trading(market)
         market.status = self._random.choices((TradingStatus.AUCTION, TradingStatus.HALTED), (4, 1))[0]
@@ -425,7 +425,7 @@ class OrderFlow:
         return Number(quantity * START_PRICE_TICKS, PRICE_DECIMALS) if asset == MONEY else Number(quantity, 0)
 
     def _transfer(self, _market: Market) -> Command:
-        """Returns a deposit, withdrawal or transfer. Some reuse a reference, mostly with other terms."""
+        """Returns a deposit, withdrawal or transfer. One in ten reuses the last reference, to test duplicates."""
         if self._random.random() < 0.9:
             self._transfer_count += 1
         account, asset = self._random.choice(self._accounts), self._random.choice(self._assets)

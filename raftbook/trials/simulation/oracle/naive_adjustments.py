@@ -1,6 +1,6 @@
 """The reference engine's questions, corrections, dividends and refunds (engine/SEMANTICS.md, rules 64 to 68 and 71).
 
-An adjustment is first applied to the balances as a trial, to see whose debt it would raise.
+Corrections, dividends and refunds are "adjustments". Each is first tried on the balances, to see whose debt would grow.
 """
 
 from __future__ import annotations
@@ -279,7 +279,7 @@ class NaiveAdjustments:
         self._tell_movements(record, movements)
 
     def _units_of(self, book: NaiveBook, command: CorrectTrade) -> tuple[int, int]:
-        """Returns the trade's (price above the floor, quantity) in units. Refuses terms that no trade could have."""
+        """Validates the busted trade's terms. Returns its (price above the floor, quantity) as integers."""
         instrument, contract = book.instrument, self._money.contracts.get(book.instrument.symbol)
         lacking = {name for name, value in command._asdict().items() if value is None} - {
             "not_after",

@@ -16,7 +16,7 @@ _Named = tuple[int, int] | None
 
 
 def other_trades(records: NaiveRecords, book: NaiveBook, command: CorrectTrade) -> list[_Named]:
-    """Returns [the trade before the busted one, the latest trade], as the command names them. Validates both."""
+    """Validates and returns two trades that a bust command names: [the one before the busted trade, the latest]."""
     instrument = book.instrument
     prices = range(width_of(instrument) + 1) if instrument.is_contract else range(1, LARGEST + 1)
     found: list[_Named] = []
@@ -38,7 +38,10 @@ def other_trades(records: NaiveRecords, book: NaiveBook, command: CorrectTrade) 
 def break_trade(
     records: NaiveRecords, book: NaiveBook, terms: tuple[int, int, int], latest: _Named, previous: dict[int, _Named]
 ) -> None:
-    """Busts the trade `terms` = (id, price, quantity). `previous` maps each busted trade's id to the trade before."""
+    """Updates last price and stops for a bust of `terms` = (id, price, quantity).
+
+    `previous` maps the id of each busted trade to the trade before it.
+    """
     trade_id, price, _ = terms
     before = book.last_price, [stop.best for stop in book.untriggered]
     known = book.standing[-10:] if book.status is TradingStatus.ENDED else book.standing

@@ -120,7 +120,7 @@ class NaiveExchange(FundedRecords):
     # The log.
 
     def apply(self, log_index: int, entry: Entry) -> list[Execution]:
-        """Applies a log entry. Commands run in sequence per origin; duplicates and those after a gap are skipped.
+        """Applies a log entry. A command is skipped unless it has the next sequence number of its origin (sender).
 
         Schedule steps and expiries run before the commands. Payouts and indicative auction prices follow them.
         """
@@ -185,14 +185,14 @@ class NaiveExchange(FundedRecords):
         self.sessions.forget_idle()
 
     def _catch_up(self) -> None:
-        """Runs the triggered stops that an earlier command's work limit postponed (SEMANTICS.md, A3)."""
+        """Runs triggered stops that were postponed because a command hit its work limit (SEMANTICS.md, A3)."""
         for book in self.books.values():
             if book.is_behind and self.budget > 0:
                 book.is_behind = False
                 run_queue(self, book)
 
     def _end_left_over(self) -> None:
-        """Cancels the orders that an earlier mass cancel left over at its work limit (SEMANTICS.md, A2)."""
+        """Continues mass cancels that were interrupted by the work limit (SEMANTICS.md, A2)."""
         for order in self.live():
             if order.ends_with is not None and self.budget > 0:
                 self.cancel(order, order.ends_with)
@@ -296,7 +296,7 @@ class NaiveExchange(FundedRecords):
 
     def _carry_out(self, command: Command) -> NaiveOrder | list[NaiveOrder] | None:
         """Executes a command. Returns the order or the list of orders that it places or refers to, if any."""
-        # Orders and transfers check `not_after` later, so that a late duplicate still gets the original answer.
+        # Orders and transfers check `not_after` after their duplicate check, so a late resend gets the first answer.
         if not isinstance(
             command, NewOrder | NewList | commands.Deposit | commands.Withdraw | commands.Transfer | commands.Malformed
         ):
@@ -455,7 +455,7 @@ class NaiveExchange(FundedRecords):
         return orders
 
     def _repeat(self, command: NewOrder | NewList, used: dict[int, NaiveOrder]) -> list[NaiveOrder]:
-        """Answers a duplicate, or refuses reused client order ids. `used` maps a position to the existing order."""
+        """Handles reused client order ids: a duplicate, or a refusal. `used` is {index in command: known order}."""
         entered, first = _orders_of(command), used[min(used)]
         is_copy = all(self._is_same(entered[place], known) for place, known in used.items())
         if isinstance(command, NewList):
@@ -481,7 +481,7 @@ class NaiveExchange(FundedRecords):
         return again == first and mode is known.self_trade_prevention
 
     def _refuse_again(self, command: NewOrder | NewList) -> None:
-        """Refuses a resent order that was refused before. This lasts until the latest `not_after` of its copies."""
+        """Refuses a resent order again if it was refused before, until the `not_after` of all copies has passed."""
         for place, (refused, reason, last_moment) in enumerate(self._refusals):
             if _id_of(refused) == _id_of(command) and content_of(refused) == content_of(command):
                 if last_moment < self.time:
@@ -682,7 +682,7 @@ class NaiveExchange(FundedRecords):
         return order
 
     def all_orders(self, *, open_only: bool) -> list[OrderState]:
-        """Returns the orders of all accounts, in order-id order. Every live order counts as open."""
+        """Returns the orders of all accounts, by order id. `open_only` also keeps waiting stops and exit orders."""
         return [order.state() for order in (self.live() if open_only else self.orders)]
 
 

@@ -96,7 +96,7 @@ def _why_it_cannot_stay(order: NaiveOrder) -> Reason:
 
 
 def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | None:
-    """Returns why a `fok` order cannot fill, or None if it can. Adds the orders that it examines to `looks`."""
+    """Returns why a fill-or-kill order cannot fill, or None. Counts the examined orders in `records.looks`."""
     book = records.book_of(order)
     makers, protection = book.makers_for(order), book.instrument.market_protection
     makers = [maker for maker in makers if order.price or is_inside(maker.limit, makers[0].limit, protection)]
@@ -118,7 +118,7 @@ def _why_it_cannot_fill(records: NaiveRecords, order: NaiveOrder) -> Reason | No
 
 
 def _must_search(records: NaiveRecords, order: NaiveOrder, best_price: int) -> bool:
-    """Returns whether a `fok` order scans the book even if the total is too small (SEMANTICS.md, rule 60)."""
+    """Returns whether a `fok` order with too little liquidity must still scan the book for its reason (rule 60)."""
     book, account = records.book_of(order), order.command.account
     protection = book.instrument.market_protection
     end_of_reach = order.price or (LARGEST if protection is None else best_price * (10_000 + protection) // 10_000)
@@ -162,7 +162,7 @@ def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) ->
 def within_reach(
     records: NaiveRecords, order: NaiveOrder, is_enough: Callable[[list[NaiveOrder]], bool]
 ) -> tuple[list[NaiveOrder], Reason]:
-    """Returns (the makers that a market order can reach, best first, until `is_enough`; why the search ended)."""
+    """Returns (makers, reason): the resting orders that a market order would meet, and why the scan stopped."""
     book = records.book_of(order)
     found: list[NaiveOrder] = []
     makers = book.makers_for(order)
@@ -186,7 +186,7 @@ def within_reach(
 def obstacle(
     book: NaiveBook, taker: NaiveOrder, maker: NaiveOrder, best_price: int, last_price: int | None
 ) -> Reason | None:
-    """Returns why the orders cannot trade, or None. `best_price` and `last_price` are as of the taker's arrival."""
+    """Returns why `taker` may not trade with `maker`, or None. The two prices date from the taker's arrival."""
     band, protection = book.instrument.price_band, book.instrument.market_protection
     if taker.price is None and not is_inside(maker.limit, best_price, protection):
         return Reason.MARKET_PROTECTION
@@ -198,7 +198,7 @@ def obstacle(
 def is_inside(price: int, reference: int | None, band: int | None) -> bool:
     """Returns whether `price` is within `band` (hundredths of a percent) of `reference`.
 
-    Returns True if either is None, or if `reference` is 0, which is the floor of a contract.
+    Returns True if `reference` or `band` is None. Also if `reference` is 0, a contract's lowest possible price.
     """
     if not reference or band is None:
         return True
@@ -224,7 +224,7 @@ def _prevent(records: NaiveRecords, maker: NaiveOrder, taker: NaiveOrder) -> Non
 
 
 def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
-    """Updates a resting order after a trade: closes it if filled, cancels it on overflow, or shows its next peak."""
+    """After a trade, closes a filled resting order, cancels one whose notional overflows, or refills an iceberg."""
     if order.leaves_quantity == 0:
         records.close(order, OrderStatus.FILLED)
     elif order.largest_notional() > LARGEST:
@@ -273,9 +273,9 @@ def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
 
 
 def run_queue(records: NaiveRecords, book: NaiveBook) -> None:
-    """Runs the triggered stops and the exit orders of filled list entries, including those that their trades trigger.
+    """Runs the orders that trades have activated, until none is left: stops, and the exit orders of order lists.
 
-    It is called after every command. In the queue, a filled entry order stands for its exit orders.
+    It is called after every command. Exit orders are queued by way of their list's filled entry order.
     """
     if book.is_behind or book.status not in (TradingStatus.TRADING, TradingStatus.AUCTION):
         return
@@ -413,7 +413,7 @@ def auction_of(book: NaiveBook, feature_level: int) -> Indication:
 
 
 def _clears(orders: Sequence[NaiveOrder], price: int, quantity: int) -> bool:
-    """Whether all orders with a better limit than this price are filled, if each side trades this quantity."""
+    """Whether trading `quantity` at `price` completely fills every order whose limit is better than `price`."""
     for buys in (True, False):
         left = quantity
         for order in sorted((order for order in orders if order.buys == buys), key=attrgetter("priority")):

@@ -49,7 +49,7 @@ class NaiveMoney:
         self._transfers: list[_Answered] = []  # The oldest first.
         self.contracts: dict[str, NaiveContract] = {}
         self.settled: list[NaiveContract] = []  # In order of settlement.
-        self.has_adjusted = False  # No account can be in debt before the first adjustment.
+        self.has_adjusted = False  # Set by the first correction, dividend or refund; only these create debts.
 
     # What an account has.
 
@@ -85,7 +85,7 @@ class NaiveMoney:
     # What orders hold, and what trades cost.
 
     def _exact(self, units: int, decimals: int, asset: str | None) -> int:
-        """Converts to units of the asset. No rounding is needed, since ticks and lots fit an instrument's assets."""
+        """Converts an amount to the asset's smallest units. Valid ticks and lots guarantee that this is exact."""
         return in_units(Number(units, decimals), self.assets[asset or ""], Reason.INVALID_INSTRUMENT)
 
     def cost(self, book: NaiveBook, price: int, quantity: int) -> int:
@@ -121,7 +121,7 @@ class NaiveMoney:
         return cost if book.instrument.fee_asset else cost + highest_fee(order, cost)
 
     def sure_to_bring(self, entry: NaiveOrder) -> int:
-        """Returns a list entry's minimum proceeds after fees: base asset for a buy, quote asset for a sell."""
+        """Returns the least that a list's entry order yields after fees: base asset if it buys, else quote asset."""
         book = self._records.book_of(entry)
         if entry.buys:
             amount = self.in_base(book, entry.leaves_quantity)
@@ -175,7 +175,7 @@ class NaiveMoney:
             self._refuse_debtor(orders, [order for order in kept + orders if order.command.symbol == symbol])
 
     def _refuse_debtor(self, orders: list[NaiveOrder], after: list[NaiveOrder]) -> None:
-        """Refuses orders that an account in debt may not place. `after` lists its resulting orders in the symbol."""
+        """Refuses orders that an account in debt may not place. `after` is its orders in the symbol if accepted."""
         instrument, account = self._records.book_of(orders[0]).instrument, orders[0].command.account
         before = [order for order in self._records.live(account) if order.command.symbol == instrument.symbol]
         for order in orders:
@@ -209,7 +209,7 @@ class NaiveMoney:
             refuse_unless(not grows or own + leaves <= instrument.max_position, Reason.POSITION_LIMIT)
 
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
-        """Moves the money of a trade. Returns the last fields of the Trade event, starting with the maker's fee."""
+        """Moves the money of a trade. Returns the Trade event's fields about money, such as the fees."""
         book = self._records.book_of(taker)
         instrument = book.instrument
         base, quote, fee_account = instrument.base_asset, instrument.quote_asset, instrument.fee_account

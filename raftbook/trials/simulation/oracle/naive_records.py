@@ -101,8 +101,8 @@ class NaiveOrder:
     `tip` is a resting iceberg's visible quantity, otherwise None. `shown` is the quantity last published for the order.
     `best` is the best price that a trailing stop has seen since the trade with the id `trails_from`.
     `is_paused` is set on a stop from a trade bust until the next trade. `costs` is the funds held for a market buy.
-    `runs_out` is the cancel reason for an order by amount that exhausts the book before it has used that amount.
-    `ends_with` is the reason of a mass cancel that reached its work limit before canceling this order.
+    `runs_out` is the cancel reason if a `spend` or `proceeds` order finds too little in the book for its amount.
+    `ends_with` is the cancel reason if an interrupted mass cancel has yet to cancel this order.
     """
 
     order_id: int
@@ -158,7 +158,7 @@ class NaiveOrder:
 
     @property
     def waits_above(self) -> bool:
-        """Whether the stop triggers at or above its stop price. A missing stop price counts as "above 0"."""
+        """Whether the stop waits for a rising price. A trailing stop without a stop price counts as one that does."""
         trigger = self.command.trigger or (Trigger.ABOVE if self.buys else Trigger.BELOW)
         return self.stop_price is None or trigger is Trigger.ABOVE
 
@@ -177,7 +177,7 @@ class NaiveOrder:
 
     @property
     def allowance_held(self) -> int:
-        """The iceberg's number of refreshes, which counts against its account's allowance (SEMANTICS.md, rule 60)."""
+        """How often this iceberg can refill. That counts against its account's allowance (SEMANTICS.md, rule 60)."""
         return 0 if self.display_quantity is None else (self.quantity - 1) // self.display_quantity
 
     @property
@@ -211,7 +211,6 @@ class NaiveOrder:
         return self.notional + (self.price or 0) * self.leaves_quantity
 
     def take(self, quantity: int, price: int) -> None:
-        """Records a fill."""
         self.filled_quantity += quantity
         self.notional += quantity * price
         if self.tip is not None:
@@ -348,14 +347,14 @@ class NaiveRecords(ABC):
 
     @property
     def limits(self) -> WorkLimits:
-        """The work limits at the current feature level. Only level 5 limits a command's matches and events."""
+        """The caps on the engine's work at the current feature level. Only level 5 caps the work of one command."""
         if self.feature_level >= 6:
             return self.work_limits._replace(matches=LARGEST, command_events=LARGEST)
         return self.work_limits if self.feature_level == 5 else NO_WORK_LIMITS
 
     @property
     def budget(self) -> int:
-        """The number of events that the current command, or the work at the start of a log entry, may still emit."""
+        """How many more events may be emitted before the current step reaches its work limit."""
         return self.limits.command_events - len(self.events)
 
     @abstractmethod
@@ -431,7 +430,7 @@ class NaiveRecords(ABC):
         return self.cancel_many([order for order in self.live() if self.book_of(order) is book], reason)
 
     def cancel_many(self, orders: list[NaiveOrder], reason: Reason) -> int:
-        """Cancels orders up to the work limit, and marks the rest for later. Returns the count of both together."""
+        """Cancels orders until the work limit, and marks the rest for later. Returns how many it canceled or marked."""
         before = sum(order.ends_with is None for order in self.live())
         for order in [order for order in orders if order.ends_with is None]:
             if self.budget > 0:
@@ -441,7 +440,7 @@ class NaiveRecords(ABC):
         return before - sum(order.ends_with is None for order in self.live())
 
     def why_ending(self, order: NaiveOrder) -> Reason | None:
-        """Returns why a live order is due to expire or be canceled, or None. Any order in its list can cause that."""
+        """Returns the reason if this order, or another in its list, is due to expire or be canceled; else None."""
         for one in sorted([order, *self.others(order)], key=attrgetter("order_id")):
             if one.expire_time is not None and one.expire_time <= self.expired_until:
                 return Reason.EXPIRED
@@ -523,7 +522,7 @@ class NaiveRecords(ABC):
     def tell_of(
         self, symbol: str | None, event: Callable[..., Event], kind: EventKind, *fields: Any, **more: Any
     ) -> None:
-        """Emits an event of an instrument. A `duplicate` repeats an earlier event, and uses up no sequence."""
+        """Emits an event of an instrument. A `duplicate` repeats an earlier event, and gets no sequence number."""
         sequence = None
         if symbol is not None and not more.get("duplicate"):
             self.books[symbol].sequence += 1

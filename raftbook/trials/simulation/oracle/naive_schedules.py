@@ -110,7 +110,7 @@ def take_step(records: NaiveRecords, book: NaiveBook, step: StepKind) -> None:
 
 
 def note_work(book: NaiveBook) -> None:
-    """Records whether an uncross has work. If so, the next batch auction runs even if these orders expire first."""
+    """Records whether an uncross would do anything now. If so, the next batch auction runs even if orders expire."""
     book.had_work = book.status is TradingStatus.AUCTION and has_work(book)
 
 

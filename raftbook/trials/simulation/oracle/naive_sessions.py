@@ -45,7 +45,7 @@ TEN_MINUTES_NS: Final = 10 * 60 * 10**9
 
 @dataclass(slots=True, eq=False)
 class NaiveName:
-    """A ClOrdID of an order. Once `until` is set, the ClOrdID is forgotten when that report number is dropped."""
+    """A ClOrdID of an order. If `until` is set, the session forgets it along with the report of that number."""
 
     name: str
     order: NaiveOrder
@@ -55,7 +55,7 @@ class NaiveName:
 
 @dataclass(slots=True, eq=False)
 class NaiveSession:
-    """A FIX session. Its first `dropped` reports count as deleted. `numbered` maps MsgSeqNum to report number."""
+    """A FIX session. The oldest `dropped` reports count as deleted. `numbered` maps MsgSeqNum to report number."""
 
     record: SessionRecord
     reports: list[SessionReport] = field(default_factory=list)
@@ -77,13 +77,17 @@ class NaiveSession:
 
     @property
     def limit(self) -> int:
-        """The highest outgoing MsgSeqNum that the session may have reached since its last SessionMark command."""
+        """An upper bound on the session's outgoing MsgSeqNum, which the log records only now and then."""
         record = self.record
         without_number = len(self.reports) + 1 - record.mark_report
         return record.mark_number + (min(without_number, self.most_numbered) if record.sends_reports else 1_000)
 
     def count(self, kind: str) -> int:
-        """Counts kept reports. Unnumbered ones are "unsent" if connected, else "waiting". The rest are "spare"."""
+        """Counts the stored reports of one kind.
+
+        Reports with no MsgSeqNum in the log yet are "unsent" while the client is connected, and otherwise "waiting".
+        All other reports are "spare".
+        """
         record = self.record
         after_mark = 0 if record.mark_report <= self.dropped else len(self.reports) + 1 - record.mark_report
         if kind == "spare":

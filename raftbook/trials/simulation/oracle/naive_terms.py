@@ -270,7 +270,7 @@ def _quantity(instrument: Instrument, number: Number) -> int:
 def _refuse_bad_terms(
     records: FundedRecords, order: NaiveOrder, before: NaiveOrder | None, earlier: Sequence[NaiveOrder] | None
 ) -> None:
-    """Checks an order against limits. `before` is the order it replaces; `earlier` precede it in a new list."""
+    """Checks an order against limits. `before` is the order that it replaces. `earlier` are its list's first orders."""
     book, price, quantity = records.book_of(order), order.price, order.quantity
     instrument, is_trading = book.instrument, book.status is TradingStatus.TRADING
     arrives_later = order.status is not OrderStatus.OPEN
@@ -393,7 +393,7 @@ def _leaves_of(orders: list[NaiveOrder]) -> int:
 def _amount_of(
     records: FundedRecords, order: NaiveOrder, makers: list[NaiveOrder], quantity: int = 2**64, more: int = 0
 ) -> int:
-    """Returns the value of trading `quantity` with `makers`, plus `more`. A buy adds any fee in the quote asset."""
+    """Returns `more` plus the value of trading `quantity` with `makers`. A buy includes a fee in the quote asset."""
     book, amount, left = records.book_of(order), more, quantity
     for maker in makers:
         taken = min(left, maker.leaves_quantity)

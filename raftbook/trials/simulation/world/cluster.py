@@ -72,14 +72,14 @@ class SimulatedCluster(Surroundings[SimulatedNode]):
         structlog.configure(**self._logs_before)
 
     def _log(self, _logger: object, _level: str, line: EventDict) -> NoReturn:
-        """Adds a node's log line to `story`, the run's trace. Real CPU time is left out, to keep it repeatable."""
+        """Appends a node's log line to the run's trace. It drops real CPU times, so that the trace is repeatable."""
         if self.story is not None and self.entered is not None:
             line.pop("fork_cpu_ms", None)
             self.story.append(f"{self.scheduler.now:.4f} {self.entered.machine} logs {line.pop('event')!r} {line}")
         raise structlog.DropEvent
 
     def _clock(self) -> float:
-        """Returns the clock of the node that is running now. All nodes share PySyncObj's one clock function."""
+        """Returns the clock of the node whose code is running. PySyncObj has a single clock function for all nodes."""
         return self.scheduler.now if self.entered is None else self.entered.clock()
 
     # Time.

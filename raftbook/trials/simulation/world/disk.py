@@ -219,7 +219,7 @@ class SimulatedDisk:
     def create(self, name: str, *, may_use_reserve: bool = False) -> None:
         assert name not in self._files
         self._begin("create", name)
-        # An empty file takes no space here, but a completely full disk has no room for its name.
+        # Creating a file fails on a completely full disk, although an empty file takes no space here.
         if self._room_for(1, may_use_reserve=may_use_reserve) < 1:
             raise self._refusal("create", name, errno.ENOSPC)
         self._files[name] = _File()
@@ -269,7 +269,7 @@ class SimulatedDisk:
         self._change_name(name, None, None)
 
     def sync_directory(self) -> None:
-        # Name changes are journaled: unlike file contents, they stay pending after a failed sync.
+        # Unlike file contents, creations, renames and removals survive a failed sync, and can be synced again.
         self._begin("sync_directory", "", "sync the folder")
         self._spend()
         for change in self._name_changes:
@@ -323,7 +323,7 @@ class SimulatedDisk:
         self._spend()
 
     def _room_for(self, size_bytes: int, *, may_use_reserve: bool) -> int:
-        """Returns the free space, up to `size_bytes`. With `may_use_reserve`, the reserve covers a shortfall."""
+        """Returns how many of `size_bytes` fit on the disk. `may_use_reserve` frees reserved space if needed."""
         while (missing_bytes := size_bytes - self.free_bytes()) > 0 and may_use_reserve and self._reserve_bytes:
             self._reserve_bytes = max(0, self._reserve_bytes - max(missing_bytes, RESERVE_STEP_BYTES))
         return min(size_bytes, size_bytes - missing_bytes)

@@ -47,7 +47,7 @@ class ProcessLoop(asyncio.BaseEventLoop):
         """Ignores the error. Only the abandoned tasks of a process that has ended get here."""
 
     def discard_tasks(self) -> None:
-        """Unwinds the tasks of a closed loop. The garbage collector would do it at an unrepeatable moment."""
+        """Closes a dead loop's tasks now. Left to the garbage collector, they would make runs unrepeatable."""
         while self._tasks:
             coroutine: Any = self._tasks.pop().get_coro()
             coroutine.close()

@@ -1,4 +1,4 @@
-"""Runs a node's history database and log replay, normally child processes, inside it. The database file is real."""
+"""Runs a node's history database and log replay in the simulator, not in child processes. The database file is real."""
 
 from __future__ import annotations
 

@@ -77,7 +77,6 @@ class _Seen:
     voters: ListedVoters
     """The newest list of voters in the node's log."""
     progress: tuple[int, int] = (0, 0)
-    """Term and commit index."""
     applied_index: int = 0
     elected: tuple[int, float] = (0, 0.0)
     """The last term that the node has led, and when it became leader."""
@@ -93,7 +92,7 @@ class Invariants:
         raises = [encode_command(RaiseLevel(level)) for level in (cluster.settings.earlier_level, NEWEST_LEVEL)]
         after_raise = (*founders, *founding, *cluster.settings.founding_limits)
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
-        """The sequences of founding commands that the log may still match. They differ by the leader's release."""
+        """The valid sequences of setup commands at the log's start, one per release that the first leader may run."""
         self._lost_up_to: Counter[str] = Counter()
         """Maps a node that lost its disk to the index of the last committed entry that was on that disk."""
         self._highest_term = 0
@@ -102,11 +101,11 @@ class Invariants:
         self._committed_index = 0
         """The highest index that a leader has announced as committed."""
         self._clocks_are_outvoted = False
-        """Whether half of the voters ever had wrong clocks. It stays set, since log time never goes back."""
+        """Whether half or more of the voters ever had wrong clocks. Log time may then be ahead for good."""
         self.history: dict[int, list[bytes]] = {}
         """Maps a log index to the records that every node's history database must have for it."""
         self.is_unscripted = False
-        """True if no test forges messages or bypasses a node's loop. Some checks hold only then."""
+        """True in random runs, where no test forges messages or bypasses a node's loop. Some checks need that."""
         self.rules: RaftRules | None = None
         """The per-step checks of Raft's rules. None until `check_each_step` enables them."""
         self.needs_pre_vote = True
@@ -211,7 +210,7 @@ class Invariants:
             seen.voters = journal.newest_list
         if raft.term > self._highest_term:
             self._highest_term = raft.term
-            # A leader may give its leadership to any follower, also to one that has lost the others.
+            # Exempt leadership transfers: a leader may ask even an isolated follower to start a new term.
             if self.needs_pre_vote and self._is_alone(node) and (name, raft.term) not in self._transfers:
                 raise InvariantError(f"{name} reaches no majority, and yet begins term {raft.term}")
 
@@ -266,11 +265,10 @@ class Invariants:
             self._committed_index = index
 
     def node_ticked(self, node: Machine) -> None:
-        """Checks a node after a tick of its timer."""
         for peer in self._cluster.network.reaching(node.node_id):
             self.message_received(node, peer)
         if node.raft.leads and self._is_alone(node):
-            # Some of the votes that elected it may be old, so a new leader's time counts from its election.
+            # A new leader's step-down timeout counts from its election, since the votes may have arrived long before.
             term, elected_at = self._seen[node.node_id].elected
             is_new = term != node.raft.term or not self._is_long_ago(node, elected_at)
             require(is_new, f"{node.node_id} has heard from no majority for long and still leads")
@@ -319,7 +317,7 @@ class Invariants:
         seen.applied_index = index
         decided = _decided(node.journal, index)
         require(decided.entry == entry, f"{name} applied another entry at {index} than it has in its log")
-        # The leader may have committed the entry and stepped down in one step.
+        # Also check a former leader of this term: it may have committed the entry just before stepping down.
         if node.raft.leads or self.leaders.get(node.raft.term) == name:
             self._committed(node, index)
         if index not in self.decided:

@@ -49,7 +49,7 @@ class Machine(ABC):
         self.journals: dict[SimulatedDisk, Journal] = {}
         """Maps each disk that the machine has had to the Raft log of the current or last process on that disk."""
         self.crash_in: int | None = None
-        """How many more disk operations, sends or applies (of `crash_kinds`, if set) happen before a crash."""
+        """The countdown to a crash, in disk operations, sends and applied entries. `crash_kinds` limits what counts."""
         self.crash_kinds: frozenset[str] | None = None
         self.crash_loses_power = False
         self.fork_fault: Literal["refused", "killed", "hangs"] | None = None
@@ -133,15 +133,15 @@ class Machine(ABC):
 
     @property
     def is_durably_trusted(self) -> bool:
-        """Whether the node may vote and has a log, and a loss of power would not change that."""
+        """Whether the node may vote and has a log, and would still do so after a power loss."""
         wal = self._folder.wal
         return self.raft.is_trusted and wal.durable_index > 0 and wal.durable_position >= wal.position
 
     @property
     def has_work_left(self) -> bool:
-        """Whether a command submitted here is unexecuted, or a queued command is next in its origin's sequence.
+        """Whether the node has submitted or queued commands that should still be executed.
 
-        Commands after a gap do not count: if one was lost with its node, later ones of that origin never run.
+        Commands behind a gap in their sender's sequence numbers do not count, since they can never run.
         """
         own = self.intake.last_sequences
         if any(self.state.exchange.watermarks.get(origin, 0) != last for origin, last in own.items()):

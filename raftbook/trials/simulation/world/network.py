@@ -194,7 +194,6 @@ class SimulatedNetwork:
         return is_older
 
     def _later(self, node: Machine, delay_s: tuple[float, float], action: Callable[[], None]) -> None:
-        """Schedules a call in the node's process."""
         self._scheduler.after(self._random.uniform(*delay_s), lambda: node.run(action))
 
     def _connect(self, connection: _Connection, node: Machine, hello: Hello) -> None:
@@ -209,7 +208,6 @@ class SimulatedNetwork:
             self._deliver(connection, _other(connection.ends, node.machine), node.machine)
 
     def _deliver(self, connection: _Connection, sender: str, receiver: str) -> None:
-        """Delivers the messages whose arrival time has come."""
         if (sender, receiver) in self._cut or receiver not in connection.up:
             return
         waiting = connection.waiting[receiver]

@@ -124,9 +124,9 @@ class SimulatedNode(Machine):
             NodeConfig(id=name, peer_address=peer, api_address=api, joins=name not in founders)
             for name, peer, api, *_ in map(add_node, dict.fromkeys((*founders, self.node_id)))
         )
-        # `durability` affects only the history database here, which is a real file.
+        # Skip fsync for the history database, the only real file. The simulated log ignores `durability`.
         cluster = ClusterConfig(name=CLUSTER_NAME, durability=Durability.OS)
-        # A node keeps more reports if requests can be large, so `max_commands_per_request` is 1.
+        # `max_commands_per_request` is 1, since a higher value would raise the number of reports kept.
         kept = self._cluster.settings.reports_kept
         limits = LimitsConfig(feed_events_kept=FEED_EVENTS, reports_kept=kept, max_commands_per_request=1)
         return Config(cluster=cluster, nodes=nodes, limits=limits)
@@ -154,7 +154,6 @@ class SimulatedNode(Machine):
             self._history_folder = None
 
     def close(self) -> None:
-        """Releases the node's resources at the end of the simulation."""
         for loop in self._loops:
             loop.close()
             loop.discard_tasks()
@@ -227,7 +226,7 @@ class SimulatedNode(Machine):
         self._work_off_backlog()
 
     def block(self, duration_s: float, then: Callable[[], None]) -> None:
-        """Blocks the event loop for `duration_s`, or until a stalled disk resumes. `then` runs first afterwards."""
+        """Blocks the event loop for `duration_s`, or until a stalled disk resumes. Calls `then` on waking."""
         self.is_blocked = True
         self._backlog.appendleft(then)
         life = self.life
@@ -401,7 +400,6 @@ class SimulatedNode(Machine):
         self.checks.node_moved(self)
 
     def take_snapshot(self) -> None:
-        """Takes a snapshot as if one were due."""
         point, writer = self.member.snapshot_point(), self.service.loop.snapshots.writer
         if point is not None and self.member.has_space_for_snapshots and not (writer.is_busy or self.is_stopping):
             with contextlib.suppress(StorageError):

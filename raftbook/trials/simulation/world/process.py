@@ -66,7 +66,7 @@ class SimulatedTransport:
         return tuple(peer for peer in peers if self.send(peer, message))
 
     def expect_flush(self) -> None:
-        """Notes that a `flush` must follow. Messages leave at once here, but the real transport holds them back."""
+        """Records that the node must call `flush`, since the real transport holds messages back until then."""
         self._node.owes_flush = True
 
     def flush(self) -> None:
@@ -180,7 +180,7 @@ class SimulatedWorker:
         self._node.later(self._sync_s() if self._wal.is_writing else 0.0, self._finish)
 
     def tell(self, call: Callable[[], None]) -> None:
-        """Runs a job's callback on the event loop. If the job synced outside a log batch, it adds a sync's delay."""
+        """Schedules a job's callback on the event loop, after a sync's delay if the job did a sync of its own."""
         is_slow = not self._wal.is_writing and self._node.disk.sync_count > self._sync_count
         self._node.later(self._sync_s() if is_slow else 0.0, call)
 
@@ -191,7 +191,7 @@ class SimulatedWorker:
 
     def block(self, work: Callable[[], None], then: Callable[[float], None]) -> None:
         self._work, self._began_at = work, self._node.clock()
-        # Use `run_guarded`, since in production this call runs inside the loop step's error handling.
+        # Use `run_guarded` to get the same error handling as this write has in production.
         self._node.block(self._sync_s(), partial(self._node.service.loop.run_guarded, lambda: then(self.timed(work))))
 
     def _sync_s(self) -> float:
@@ -208,7 +208,7 @@ class SimulatedWorker:
             self._finish()
 
     def break_off(self) -> None:
-        """Ends the thread when its process dies. Often, the current job is then done only in part."""
+        """Ends the thread when its process dies. In most cases, the current job still does a few disk operations."""
         if self._work is not None and self._node.random.random() < 0.7:
             self._node.disk.fail_after = self._node.random.randrange(4)
             with contextlib.suppress(PowerLossError, StorageError):

@@ -153,7 +153,7 @@ class RaftRules:
         if vote == name:
             process.campaigns[term] = process.end
             process.supporters.add(name)
-        # A node that has recovered records a vote for the current leader without being asked.
+        # A vote for the known leader needs no request: a node records one by itself after its recovery.
         elif vote is not None and vote != self._leaders.get(term):
             _check_candidate(name, process, term, vote)
         process.given_votes.add(process.ballot)

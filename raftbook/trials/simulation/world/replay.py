@@ -123,7 +123,7 @@ def _ops_of(logged: LoggedCommand) -> list[str]:
 
 
 def followed(mirror: Mirror | None, exchange: Exchange, result: EntryResult) -> Mirror | None:
-    """Feeds an entry's market data to `mirror`, a replica of the books, and returns it. Creates it at TAPE_LEVEL."""
+    """Applies an entry's market data to the book replica `mirror`. Returns it, or a new one once such data begins."""
     try:
         if mirror is None and exchange.feature_level >= TAPE_LEVEL:
             return Mirror(encode_books(exchange), exchange.log_index, exchange.time)

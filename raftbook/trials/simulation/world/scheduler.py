@@ -8,8 +8,7 @@ from itertools import count
 from typing import Final
 
 START_TIME_NS: Final = 1_700_005_385_000_000_000
-"""The wall-clock time at virtual time 0. Runs begin at 1,000 s, which is 15 s before midnight UTC, so that most runs
-see `day` orders expire."""
+"""The wall-clock time at virtual time 0. It makes runs begin 15 s before midnight UTC, so that `day` orders expire."""
 
 
 class Scheduler:

@@ -52,7 +52,7 @@ class Surroundings(Generic[Node_co]):
 
     @property
     def members(self) -> list[Node_co]:
-        """The nodes that are members according to the newest state of any node. All nodes if the table is empty."""
+        """The nodes that the newest membership table lists as members, or all nodes if there is no table yet."""
         table = self.table
         belonging = {record.node_id for record in table.values() if record.removed_at is None}
         return [node for node in self.nodes.values() if not table or node.node_id in belonging]
