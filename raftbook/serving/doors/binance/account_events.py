@@ -1,7 +1,7 @@
 """Builds the user data events `executionReport`, `listStatus`, `balanceUpdate` and `outboundAccountPosition`.
 
-A report needs an order's state and its past (such as when it was accepted), but the engine's events lack these. So a
-subscription tracks both for the account's open orders and lists, from the log index at which it begins.
+An `executionReport` shows the whole order, with details such as when it was accepted. The engine's events carry too
+little for that, so each subscription keeps its own copy of the account's open orders and order lists.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class _Foresight(NamedTuple):
 
 
 class AccountEvents:
-    """One subscription to an account's events. It is a channel: `Delivery` polls it for messages to send.
+    """One subscription to an account's events. `Delivery`, which writes to the subscribers, polls it for messages.
 
     Each message must be built exactly once and in order, because building it updates the tracked orders.
     """
@@ -80,7 +80,7 @@ class AccountEvents:
     ) -> None:
         """`on_gap` is called if the node's event feed has dropped unsent events. It must close the connection.
 
-        With `names_cancels`, the report of a cancel shows a generated client order id instead of the order's.
+        With `names_cancels`, a cancel's report shows an id generated for the cancel, not the order's client order id.
         """
         self.account = account
         self.key = ("account_events", account, str(id(self)))
@@ -89,7 +89,7 @@ class AccountEvents:
         self._names_cancels = names_cancels
         self._orders: dict[int, KnownOrder] = {}
         self._lists: dict[int, list[OrderState]] = {}
-        """Maps the id of each open order list to its orders, including ended ones. Only the orders' ids stay valid."""
+        """Maps an open order list's id to all its orders. These copies go stale, so read only their ids."""
         self._earlier = Packed()
         """The orders that were open at the start, by rising id. Each is unpacked when it is first needed."""
         self._earlier_ids = array("q")
@@ -150,7 +150,8 @@ class AccountEvents:
     def messages_after(self, feed: Feed, position: int) -> Sequence[Message]:
         entries = feed.entries_after(position)
         if entries is None:
-            # `eventStreamTerminated` would make clients subscribe again on this connection, and fail.
+            # Events were lost, so disconnect. After a mere `eventStreamTerminated` event, clients would try to
+            # subscribe again on this connection, and fail.
             self._on_gap()
             return []
         return self.messages_of_entries(feed, position, entries)
@@ -168,7 +169,7 @@ class AccountEvents:
                 instrument = instruments[event.symbol]
                 if is_listed(instrument) and not isinstance(event, FillCorrection):
                     yield from self._reports(event, foresight, instrument)
-                # The orders of other instruments, such as contracts, change balances too.
+                # Even instruments that this API does not list, such as contracts, change balances.
                 assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
         if self.account in entry.with_money(instruments):
             for asset, delta in self._transfers([*own, *entry.of_money]):
@@ -245,7 +246,10 @@ class AccountEvents:
             yield list_event(self._lists.pop(list_id), time, has_ended=True)
 
     def _traded(self, trade: Trade, order_id: int, foresight: _Foresight) -> KnownOrder:
-        """Applies a trade to the tracked order. An order by quote amount can fill completely and still be canceled."""
+        """Applies a trade to the tracked order. Does not mark it FILLED if the same log entry cancels it.
+
+        That can happen to an order with `quoteOrderQty`, even when no quantity is left.
+        """
         known = self._known(order_id)
         order = known.order
         leaves = order.leaves_quantity - trade.quantity
@@ -266,7 +270,7 @@ class AccountEvents:
         return known
 
     def _match_to_json(self, match: PreventedMatch, order_id: int, instrument: Instrument) -> Json:
-        """Returns a report's self-trade prevention fields. An order that lost no quantity is still in `_orders`."""
+        """Returns the self-trade prevention fields of the `executionReport` for `order_id`."""
         other_id = match.maker_order_id if order_id == match.taker_order_id else match.taker_order_id
         lost, quantities = match.quantity_of(order_id), instrument.quantity_decimals
         quantity = min(lost, match.quantity_of(other_id) or self._known(other_id).order.leaves_quantity)

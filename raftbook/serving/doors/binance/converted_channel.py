@@ -12,7 +12,7 @@ from raftbook.serving.desk.feeds.delivery import EntryChannel, MessageChannel, U
 
 
 def converted(channel: MessageChannel, convert: Callable[[Any], object], name: str) -> MessageChannel:
-    """Wraps a channel so that `convert` changes each message. Subscribers with the same `name` share the results."""
+    """Returns a channel that passes each message through `convert`. `name` identifies the conversion for caching."""
     if isinstance(channel, UpdateChannel):
         return _ConvertedUpdates(channel, convert, name)
     return (_ConvertedEntries if isinstance(channel, EntryChannel) else _Converted)(channel, convert, name)

@@ -94,7 +94,6 @@ class HttpApi:
 
 
 def refusal(error: Exception, headers: dict[str, str] | None = None, *, has_microseconds: bool = False) -> Response:
-    """Returns the HTTP response for an error."""
     fault = fault_of(error)
     headers = dict(headers or {})
     if fault.retry_after_s is not None:

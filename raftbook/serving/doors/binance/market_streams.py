@@ -1,7 +1,7 @@
 """The market streams that follow the order book: trades, depth and best prices.
 
-Each stream is a channel of desk/feeds/delivery.py, which encodes an event once for all subscribers. Streams of changes
-(trades, depth updates) begin with the next event. The other streams begin with the current state.
+`Delivery` (desk/feeds/delivery.py) polls each stream, and encodes an event once for all subscribers. Trade and diff
+depth streams begin with the next event. The other streams begin with the current state.
 """
 
 from __future__ import annotations
@@ -118,7 +118,7 @@ class BlockTrades(Changes):
 
 
 class BookUpdates(Changes):
-    """The diff depth stream. `head` advances only when a price level changes, so update ids have no gaps."""
+    """The diff depth stream. Events that change no price level join the next update, so update ids have no gaps."""
 
     def __init__(self, reads: Reads, name: str, symbol: str) -> None:
         super().__init__(reads, name, symbol)

@@ -47,7 +47,6 @@ PATHS: Final = (_RAW, _COMBINED)
 """Events at /ws are bare. Those at /stream come with the name of their stream."""
 
 MOST_STREAMS: Final = 1_024
-"""The most streams on one connection."""
 TICK_S: Final = 1.0
 JOIN_S: Final = 5.0
 _PROPERTY: Final = "combined"
@@ -267,11 +266,12 @@ class StreamSession(MessageSession):
             position = NOTHING
             if isinstance(stream, Timed):
                 self._streams.refresh(stream)
-        # Ignore the "position ahead of the stream" callback. That is normal if the latest events changed nothing here.
+        # The lambda ignores a `position` beyond the stream's head. That is normal for a depth stream, whose head stays
+        # put during events that change no price level.
         self._follow((name,), stream, SubscriptionOptions(Encoding.JSON, position, stream.interval_s, lambda _: None))
 
     def _unsubscribe(self, name: str) -> int:
-        """Unsubscribes, and returns the position at which a stream of changes can resume."""
+        """Unsubscribes. Returns how far the client has read (or NOTHING), for a new subscription to resume from."""
         position = self._visit.unsubscribe((name,))
         return NOTHING if position is None else position
 

@@ -131,7 +131,6 @@ class Summaries(Timed):
         self.summary = summary
 
     def symbols(self) -> Collection[str]:
-        """Returns the symbols that the next event needs."""
         return [self.symbol]
 
     def take(self, answers: Mapping[str, Json], time: int) -> None:
@@ -149,7 +148,7 @@ class AllSummaries(Summaries):
     _traded: Sequence[str] = ()
 
     def symbols(self) -> Collection[str]:
-        """Returns the live symbols, those that just ended, and ended ones whose ticker window still has trades."""
+        """Returns the symbols that are listed now, were listed at the last call, or traded in the ticker's window."""
         before, self._live = self._live, live_pairs(self._reads.state)
         self._wanted = dict.fromkeys((*self._live, *before, *self._traded))
         return self._wanted
@@ -194,7 +193,7 @@ class Klines(Timed):
 
     KEPT = 32
     SETTLED_NS: Final = 2_000_000_000
-    """This long after an interval ends, all its trades are known. A later log entry can prove that sooner."""
+    """A candle is closed this long after its end, or sooner if a log entry with a later timestamp arrives."""
 
     def __init__(self, interval: str, zone_ns: int, reads: Reads, name: str, symbol: str) -> None:
         super().__init__(reads, name, symbol)
@@ -203,7 +202,7 @@ class Klines(Timed):
         self._start = self._interval.start_of(reads.log_time_now)
         """The start of the first candle that has not been sent as closed."""
         self._candles: list[Candle] = []
-        """The non-empty candles from `_start` on, preceded by the last earlier candle (for its close)."""
+        """The candles with trades from `_start` on. One earlier candle comes first, to supply the previous close."""
         self._last_id = 0
         """The id of the last trade in `_candles`, or 0 if they must be loaded from the history database."""
 
@@ -221,7 +220,8 @@ class Klines(Timed):
             self._last_id = max(self._last_id, trade_id_of(trades[-1]))
         else:
             self._candles = await self._chart.traded(self._reads, self._start, now, self.KEPT)
-            # The history database may be ahead of `trades`. A full page may be incomplete, so reload next time.
+            # The database may have newer trades than `trades`, so take the highest id of both. If it returned KEPT
+            # candles, there may be more, so set `_last_id` to 0 to load again.
             last_id = max([0, *map(trade_id_of, trades[-1:]), *(candle.last_trade_id for candle in self._candles)])
             self._last_id = last_id if len(self._candles) < self.KEPT else 0
         events: list[object] = []

@@ -68,7 +68,7 @@ def options_of(scope: Scope) -> Options:
 
 
 class MessageSession(Session):
-    """Base class of the Binance WebSocket connections. The protocol has no message that warns of stale prices.
+    """Base class of the Binance WebSocket connections. Unlike /v1, they cannot warn a client of stale prices.
 
     Send events through `_say` and `_follow`, which convert times to the unit that the client asked for.
     """
@@ -104,7 +104,7 @@ class MessageSession(Session):
 
     @abstractmethod
     def _refuse_malformed(self, error: Exception) -> None:
-        """Answer a malformed message. ValidationError means that it is JSON, but not a request."""
+        """Answers a malformed message. `error` is a ValidationError if the message is JSON, but not a request."""
 
     def _read(self, data: bytes) -> Message | None:
         """Parses a message. If it is malformed, tells the client and returns None."""

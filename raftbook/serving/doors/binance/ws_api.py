@@ -72,13 +72,12 @@ class ApiSession(MessageSession):
         self._reading: WeakSet[asyncio.Task[object]] = WeakSet()
         """The tasks of read requests. Closing the connection cancels them and their searches."""
         self._submitting: WeakSet[asyncio.Task[object]] = WeakSet()
-        """The tasks that submit commands. Closing waits for them, since their results arrive through `_visit`."""
+        """The tasks that submit commands. They get their results through this connection, so closing waits for them."""
         if backend.desk.keys is not None:
             backend.desk.keys.watch(self)
 
     @property
     def _time(self) -> int:
-        """The current log time, in ms."""
         return self._backend.reads.log_time_now // MILLISECOND_NS
 
     @property
@@ -159,7 +158,7 @@ class ApiSession(MessageSession):
         return await own.handle(self, signer, given.get(own.parameter)), None
 
     def _check_logon(self, method: str, given: dict[str, str]) -> None:
-        """Applies Binance's logon rules: only Ed25519 keys can log on, and a signature does not replace a logon."""
+        """Refuses, as Binance does, a logon with an HMAC key, and `userDataStream.subscribe` before a logon."""
         if method == "session.logon" and is_hmac(given.get("signature", "")):
             raise BinanceError(REFUSED_KEY)
         if method == "userDataStream.subscribe" and self._requests.key is None:

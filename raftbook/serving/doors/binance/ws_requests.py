@@ -66,7 +66,10 @@ class LongResult:
 
 @final
 class OpenRequests:
-    """Tracks and answers a connection's requests. `shows_limits=None` means the connection's `returnRateLimits`."""
+    """Tracks and answers a connection's requests.
+
+    Methods take `shows_limits`: whether the answer includes `rateLimits`. None means the connection's default.
+    """
 
     def __init__(self, backend: Backend, outlet: Outlet, caller: Caller, options: Options) -> None:
         self._backend = backend
@@ -79,10 +82,9 @@ class OpenRequests:
         self.key: str | None = None
         """The key with which the client has logged on."""
         self._orders: list[DeskRequest] = []
-        """The parsed orders that have not been submitted yet."""
         self._state: State | None = None
         self._now = 0
-        """The engine state and the current time are looked up once for each batch of orders."""
+        """`_state` and `_now` cache the engine's state and the time for one batch of orders."""
         self._order_count = 0
         """How many orders on the fast path have no answer yet."""
         self._tasks: set[asyncio.Task[None]] = set()
@@ -90,13 +92,12 @@ class OpenRequests:
 
     @property
     def count(self) -> int:
-        """How many requests have no answer yet."""
         return self._order_count + len(self._tasks)
 
     # Requests.
 
     def take_at_once(self, message: Message) -> bool:
-        """Queues an order or cancel, or rejects the request. Returns False if it needs a task (`begin_later`)."""
+        """Tries the fast path. Returns True if the request was queued or refused, and False if it needs a task."""
         message_id: object = message.id
         if self.count >= self._most:
             self.refuse(message_id, BusyError("too many requests of this connection have no answer yet"), None)
@@ -104,7 +105,7 @@ class OpenRequests:
         known = REQUESTS_BY_NAME.get(method_of(message))
         if known is None or not (known is _PLACE or known is _CANCEL) or self._unbegun_count > 0:
             return False
-        if self._backend.rules is not None:  # Only `Backend.answer` checks the rules of an exchangeInfo.
+        if self._backend.rules is not None:  # The fast path does not check `[binance] exchange_info` rules.
             return False
         try:
             given = texts_of(message.params)
@@ -152,7 +153,7 @@ class OpenRequests:
         task.add_done_callback(self._tasks.discard)
 
     def signer(self, caller: Caller, given: dict[str, str], role: Role | None, now: int) -> Signer | None:
-        """Returns the signer, by signature or by logon. Removes the parameters common to all requests from `given`."""
+        """Authenticates by signature or by the earlier logon. Removes `apiKey`, `signature` etc. from `given`."""
         keys, key, signature = self._backend.keys, given.get("apiKey"), given.get("signature")
         if role is None:
             signer = None

@@ -26,7 +26,7 @@ class OpenService(Protocol):
         """Accepts or refuses an authenticated Logon, either now or in a later call of `review`."""
 
     def review(self) -> float:
-        """Catches up with the node's state. Runs before each poll and after the session ends. Returns when to rerun."""
+        """Acts on changes in the node's state, before each poll and after the session ends. Returns when next due."""
 
     def flush(self) -> None:
         """Starts the work that the session's last poll has queued. Called after each poll."""
@@ -158,7 +158,7 @@ class FixConnection(ClientConnection):
         session.notes.clear()
         if session.is_closed:
             if service is not None:
-                service.review()  # The logoff need not wait until the client has read everything.
+                service.review()  # Submit `SessionLogoff` now: closing may wait for a slow client.
             self.transport.close()
             return
         if fault := self._count_held_bytes():

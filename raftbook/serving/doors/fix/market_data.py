@@ -67,7 +67,7 @@ class DeskSink:
 
 
 def count_request(caller: Caller, connection: FixConnection) -> bool:
-    """Counts a message against the rate limit. Returns False if over it, and wakes the connection when it may retry."""
+    """Counts a message against the rate limit. If over the limit, returns False and schedules a retry or a Logout."""
     try:
         caller.count_request()
     except ProblemError as problem:

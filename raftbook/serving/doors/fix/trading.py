@@ -52,7 +52,7 @@ class _DeskLog:
         except (BusyError, StorageFullError) as error:
             self._connection.wake_in(error.retry_after_s)
         except ProblemError as problem:
-            self._connection.cut(problem.detail)  # No Logout: it would be stuck behind this request forever.
+            self._connection.cut(problem.detail)  # A Logout would wait forever behind the refused commands.
         return range(0)
 
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:

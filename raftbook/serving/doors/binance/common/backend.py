@@ -58,7 +58,7 @@ class Backend:
         return await self.desk.encoded(caller, document, JSON)
 
     async def _handle_by_rules(self, request: Request, call: Call) -> object:
-        """Runs a handler in sandbox mode. An account's commands run one at a time, so filters see earlier orders."""
+        """Runs a handler under `[binance] exchange_info`. Locks the account, so that filters see its earlier orders."""
         if request.role is Role.TRADE:
             async with self._account_locks.setdefault(call.known_signer.account, asyncio.Lock()):
                 document = await request.handle(call)

@@ -78,7 +78,7 @@ class Call:
         self.signer = signer
         """The authenticated sender, or None if the request needs no API key."""
         self.submit: Submit | None = None
-        """Submits a command in order with the WebSocket's earlier commands. None for an HTTP request."""
+        """Submits a command so that it runs after the WebSocket's earlier commands. None for an HTTP request."""
 
     @property
     def reads(self) -> Reads:
@@ -120,18 +120,21 @@ class Call:
 
 
 def rules_of(reads: Reads) -> Rules | None:
-    """Returns the trading rules in the setting `[binance] exchange_info`. If set, requests get Binance's checks."""
+    """Returns the rules in the setting `[binance] exchange_info`, or None. They turn on Binance's strict checks."""
     text = reads.config.binance.exchange_info
     return None if text is None else cached_rules(text)
 
 
 def no_such_symbol(stale_since: int | None) -> BinanceError:
-    """Returns "Invalid symbol", or "try again" if this node may be stale. Clients do not retry an invalid symbol."""
+    """Returns "Invalid symbol". A node that may be behind returns "try again", since the symbol may be new."""
     return BinanceError(INVALID_SYMBOL if stale_since is None else UNAVAILABLE)
 
 
 def is_listed(instrument: Instrument) -> bool:
-    """Whether this API lists the instrument. It needs assets, and an upper-case symbol (streams use lower case)."""
+    """Whether this API offers the instrument: only if it has a base asset and an upper-case symbol.
+
+    Stream names have the symbol in lower case, so symbols must not differ by case alone.
+    """
     return instrument.base_asset is not None and is_in_capitals(instrument.symbol)
 
 
@@ -144,7 +147,7 @@ Handler = Callable[[Call], Awaitable[object]]
 
 
 class Parameter(NamedTuple):
-    """A request parameter. `read` parses its text; if that raises ValueError, the client gets the error `fault`.
+    """A request parameter. `read` parses its text. If `read` raises ValueError, the client gets the error `fault`.
 
     `form` is Binance's regular expression for the text. It is enforced only if `[binance] exchange_info` is set.
     """
@@ -255,7 +258,6 @@ def number(text: str) -> Number:
 
 
 def matching(pattern: str) -> Parameter:
-    """Returns a parameter whose text must match `pattern`."""
     matches = re.compile(pattern, re.ASCII).fullmatch
 
     def read(text: str) -> str:

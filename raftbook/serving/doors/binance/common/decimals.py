@@ -33,7 +33,7 @@ _OF_EVENTS: Final[Mapping[str, frozenset[str]]] = {
 }
 """Maps an event type to the names of its fields that hold decimal numbers."""
 _OF_MARKETS: Final = frozenset("pqbBaAochlvwxQr")
-"""The fields that hold decimal numbers in market events not listed in `_OF_EVENTS`, and in aggregate trades."""
+"""The names of the decimal fields in all other events, and in aggregate trades. Each name is one letter."""
 _OF_KLINES: Final = [name for name in Kline._fields if not name.endswith(("_time", "_count", "unused"))]
 
 

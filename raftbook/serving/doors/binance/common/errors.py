@@ -35,7 +35,6 @@ class BinanceError(Exception):
         self._form, self._parameter = fault, parameter
 
     def renamed(self, names: Mapping[str, str]) -> BinanceError:
-        """Returns the same error with its parameter renamed by `names`."""
         return BinanceError(self._form, names.get(self._parameter, self._parameter))
 
 
@@ -136,7 +135,7 @@ _FAULTS: Final[Mapping[str, Fault]] = {
     Reason.SUBMISSION_EXPIRED: LATE,
     Reason.UNKNOWN_SYMBOL: INVALID_SYMBOL,
     Reason.UNKNOWN_ORDER: NOT_CANCELED,
-    Reason.MALFORMED: NOT_CANCELED,  # Only an impossible order id can cause this.
+    Reason.MALFORMED: NOT_CANCELED,  # Through this API, only an out-of-range order id is malformed.
     Reason.INVALID_ORDER: INVALID_ORDER,
     Reason.PRICE_TOO_PRECISE: _PRICE,
     Reason.PRICE_NOT_ON_TICK: _PRICE,
@@ -196,7 +195,7 @@ def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fa
 def too_precise(reason: Reason, command: Command) -> BinanceError | None:
     """Returns Binance's "too much precision" error if it fits the rejection, else None.
 
-    It fits a number with over 8 decimals, and any too precise `quoteOrderQty`, since no filter covers that parameter.
+    That is when a number has over 8 decimals, or `quoteOrderQty` is too precise. Other cases are filter failures.
     """
     for field, parameter in _NUMBERS.get(reason, {}).items():
         number = getattr(command, field, None)

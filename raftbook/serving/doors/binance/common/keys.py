@@ -34,7 +34,6 @@ from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIERS, KEY_ID_PATTERN, Role
 
 MOST_AHEAD_NS: Final = 1_000_000_000
-"""How far a timestamp may be ahead of the node's clock."""
 _WINDOW_NS: Final = 5_000_000_000
 _LONGEST_WINDOW_NS: Final = 60_000_000_000
 _MILLISECOND_DECIMALS: Final = 6
@@ -60,7 +59,7 @@ class Signatures:
         role: Role,
         now: int,
     ) -> Signer:
-        """Verifies the API key, the timestamp and the signature over `signed`, and signs the caller in. About 100 µs.
+        """Authenticates a request: checks its API key, its timestamp, and its signature of `signed`. Takes 100 µs.
 
         If `signed` is None, the signature covers the parameters in `given`, sorted by name. Removes `timestamp`,
         `recvWindow`, `signature` and `apiKey` from `given`. `now` is the node's clock in ns (`log_time_now`).
@@ -74,7 +73,8 @@ class Signatures:
         if signed is None:
             signed = _sorted_parameters(given) if needs_id or record is not None else b""
         times = self._take_times(given, now)
-        # Without API keys, a client may send the same dummy signature every time, so hash the parameters too.
+        # A generated order id is a hash of `proof`. On a node without API keys, the signature may be a constant dummy,
+        # so `proof` includes the parameters too.
         proof = signed + signature.encode() if record is None else self._checked(record, signed, signature)
         order_id = id_made_of(proof) if needs_id else ""
         return _signed_in(caller, record, key, times, order_id)
@@ -162,7 +162,7 @@ def id_made_of(data: bytes) -> str:
 
 
 def id_of_cancel(order_id: int) -> str:
-    """Returns the client id for a cancel sent without one. It derives from the order id, so events show the same id."""
+    """Generates the client id of a cancel that has none. The response and the event both compute this same id."""
     return id_made_of(b"cancel %d" % order_id)
 
 

@@ -50,7 +50,7 @@ def level_to_json(level: tuple[int, int], instrument: Instrument) -> list[str]:
 def instrument_to_json(
     instrument: Instrument, status: TradingStatus, *, has_permission_sets: bool, has_lists: bool, is_strict: bool
 ) -> Json:
-    """Returns a symbol's entry in `exchangeInfo`. `has_lists` also enables take-profits, trailing stops and pegs."""
+    """Returns a symbol's `exchangeInfo` entry. `has_lists` offers order lists, take-profits, trailing stops, pegs."""
     order_types = ["LIMIT", "LIMIT_MAKER", "MARKET", "STOP_LOSS", "STOP_LOSS_LIMIT"]
     if has_lists:
         order_types += TAKE_PROFIT_TYPES.values()
@@ -147,7 +147,6 @@ def _multipliers(band: int) -> tuple[str, str]:
 
 
 def rules_to_json(instrument: Instrument) -> Json:
-    """Returns a symbol's entry in the answer to `executionRules`."""
     rules: list[Json] = []
     if instrument.price_band is not None:
         up, down = _multipliers(instrument.price_band)

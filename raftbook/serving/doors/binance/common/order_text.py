@@ -87,7 +87,7 @@ def placed_text(order: bytes, time: i64, fills: list[Json] | None, instrument: I
 
 
 def canceled_text(order: bytes, name: str | None, time: i64, instrument: Instrument) -> bytes | None:
-    """Returns the JSON response to a cancel, or None if the order needs the slow path or has another symbol.
+    """Returns the JSON response to a cancel. Returns None if the order is not plain, or is not for `instrument`.
 
     `name` is the client's id for the cancel.
     """

@@ -74,12 +74,11 @@ _EXPIRY_REASONS: Final[Mapping[str, str]] = {
     Reason.VOLATILITY: "EXECUTION_RULE_PRICE_RANGE_EXCEEDED",
     Reason.POST_ONLY_WOULD_TRADE: "REJECTED",
     Reason.OCO: "OCO_TRIGGER",
-    Reason.SELF_TRADE: "OCO_TRIGGER",  # Shown when another order of its list hit self-trade prevention.
+    Reason.SELF_TRADE: "OCO_TRIGGER",  # Self-trade prevention ended a sibling order in the same order list.
 }
 NO_TRADE_GROUP: Final = -1
 NO_LIST: Final = -1
 ACKNOWLEDGED: Final = ("symbol", "orderId", "orderListId", "clientOrderId", "transactTime")
-"""The fields of an answer of the type ACK."""
 
 MILLISECOND_NS: Final = 1_000_000
 _NO_FEE: Final = "0.000000"
@@ -111,7 +110,7 @@ def order_type(order: OrderState) -> str:
 def order_status(known: KnownOrder) -> str:
     order = known.order
     if known.reason == Reason.SELF_TRADE and known.match_id is None and order.list_id is not None:
-        return "EXPIRED"  # Self-trade prevention ended another order of its list.
+        return "EXPIRED"  # Self-trade prevention hit a sibling in the order list, not this order.
     return status_word(order.status, order.filled_quantity, known.reason)
 
 
@@ -134,7 +133,7 @@ def _expiry_reason(known: KnownOrder) -> str:
         return "EXCHANGE_CANCELED"
     if known.order.list_id is None or is_working(known):
         return word
-    # The order ended together with its order list, so its cancel reason describes another order of that list.
+    # This order ended with its order list before it reached the book, so `word` describes a sibling order.
     return "OTO_PHASE_ONE_EXPIRED" if is_exit(known.order) and not known.activated_at else "OCO_TRIGGER"
 
 
@@ -158,7 +157,7 @@ def _arrival(known: KnownOrder) -> int:
 
 
 def limit_price(order: OrderState, instrument: Instrument) -> str:
-    """Returns the `price` that the client sent, or 0. Ignores the price that the engine gives pegs and buy stops."""
+    """Returns the `price` that the client sent, or 0. For pegs and buy stops, `order.price` is the engine's own."""
     if _tail(order).peg is not None:
         return _amount_text(echo_in(order).amount, instrument.price_decimals)
     return decimal_text(0 if order.order_type is OrderType.STOP else order.price or 0, instrument.price_decimals)
@@ -314,7 +313,6 @@ def listed_match_to_json(match: PreventedMatch, price: int | None, instrument: I
 
 
 def fills_to_json(events: Iterable[Event], order_id: int, instrument: Instrument) -> list[Json]:
-    """Returns the order's fills among these events, in Binance's format."""
     return [
         fill_to_json(event, instrument, is_maker=event.maker_order_id == order_id)
         for event in events
@@ -348,7 +346,7 @@ def rates_to_json(fees: FeeRates) -> Json:
 
 
 def commissions_to_json(fees: FeeRates, suffix: str = "") -> Json:
-    """Returns the fees as Binance's standard commission, and zero for its other kinds. `suffix` ends each name."""
+    """Returns `standardCommission`, and zero tax and special commissions. `suffix` is appended to these keys."""
     rates = rates_to_json(fees)
     no_rates = dict.fromkeys(rates, _NO_FEE)
     return {

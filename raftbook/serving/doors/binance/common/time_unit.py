@@ -21,7 +21,7 @@ _MILLISECOND: Final = 1_000
 _SHORT_NAMES: Final = frozenset("ETOCWD")
 """The short field names whose integer values are times."""
 _OF_EVENTS: Final[Mapping[str, str]] = {"outboundAccountPosition": "u", "referencePrice": "t"}
-"""Maps an event type to a field that holds a time in that event, although the same name is an id in others."""
+"""Fields that are times in only one event type: `u` is a time in `outboundAccountPosition`, but an id elsewhere."""
 
 
 def wants_microseconds(unit: str | None) -> bool:

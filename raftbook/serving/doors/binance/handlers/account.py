@@ -124,7 +124,7 @@ async def _changed_at(call: Call) -> int:
     reads, name = call.reads, call.known_signer.account
     now = progress_of(reads.state).time
     if name in fee_accounts_of(reads.state):
-        return now  # The history database cannot look up trades by the account that receives their fees.
+        return now  # This account collects fees, and the history database cannot tell when it last got one.
     if reads.feed.open_order_count(name) > _MOST_OPEN_ORDERS:
         return now
     found = await if_answered(reads, lambda: last_change(reads, name), _PATIENCE_S)

@@ -32,7 +32,7 @@ def _cancels(execution: Execution) -> list[OrderEvent]:
 
 
 def known_after(execution: Execution, order: OrderState) -> KnownOrder:
-    """Returns a new order with the times, cancel reason and prevented self-trades found in the execution's events."""
+    """Returns `order` as a KnownOrder, with its times, cancel reason and prevented self-trades from `execution`."""
     known = KnownOrder(order, execution.timestamp, execution.timestamp, reason_of_end(execution, order.order_id))
     for event in execution.events:
         if isinstance(event, OrderEvent) and event.order.order_id == order.order_id:
@@ -68,7 +68,7 @@ async def copied_documents(
             shapes.placed_to_json(one, await fills(call, one.order, instrument) if has_fills else None, instrument)
             for one in known
         ]
-    except NotReadyError as error:  # A "try again" would imply that the orders were not entered.
+    except NotReadyError as error:  # Do not answer "try again": the client would think that nothing was entered.
         raise OutcomeUnknownError("the order was entered before, but the history does not answer") from error
 
 
@@ -83,7 +83,7 @@ async def canceled_documents(call: Call, execution: Execution, name: str | None)
     groups: dict[int, list[OrderState]] = {}
     for event in _cancels(execution):
         groups.setdefault(event.order.list_id or event.order.order_id, []).append(event.order)
-    # For a changed order, only the history database knows whether self-trade prevention caused the change.
+    # If an order changed since its entry, ask the history database whether self-trade prevention reduced it.
     state, firsts = reads.state, [group[0] for group in groups.values()]
     changed = [one for one in firsts if one.list_id is None and entered_terms(state, one.order_id) is not None]
     pasts = {known.order.order_id: known for known in await best_known(reads, changed)}

@@ -59,7 +59,7 @@ class Chart(NamedTuple):
 
 
 async def klines(call: Call) -> Items:
-    """Returns the first candles from `startTime` on, or else the latest up to `endTime`."""
+    """Returns `limit` candles: the earliest from `startTime` on or, without `startTime`, the latest."""
     instrument, values = call.instrument(), call.values
     if values["interval"] not in ALL_INTERVALS:
         raise BinanceError(INVALID_INTERVAL)

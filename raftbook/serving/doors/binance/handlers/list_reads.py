@@ -32,7 +32,7 @@ from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus
 
 _GLANCED_AT_ONCE: Final = 20_000
-"""Search up to this many open orders without awaiting, so that later requests cannot overtake this one."""
+"""An account with at most this many open orders is searched without an `await`, so no later request runs first."""
 
 
 async def live_list(call: Call, list_id: int | None, name: str | None, symbol: str | None = None) -> list[OrderState]:
@@ -86,7 +86,7 @@ async def open_lists(call: Call) -> Items:
 
 
 async def all_lists(call: Call) -> Items:
-    """Returns order lists by rising id: from `fromId` or `startTime` on, or the latest. Filters by `status_time`."""
+    """Returns `limit` order lists by rising id: the first from `fromId` or `startTime` on, otherwise the latest."""
     values, accounts = call.values, (call.known_signer.account,)
     from_id, limit = values["fromId"], values["limit"]
     if values["startTime"] is None and values["endTime"] is None:
@@ -104,7 +104,7 @@ async def all_lists(call: Call) -> Items:
 
 
 async def _by_time(call: Call, times: range, limit: int, *, newest_first: bool) -> list[list[KnownOrder]]:
-    """Returns the earliest or latest lists by status time, so that a client that pages by time misses none."""
+    """Returns the first or last `limit` lists in `times`. Picks by `status_time`, so paging by time skips none."""
     reads, account = call.reads, call.known_signer.account
 
     def page_of(lists: Iterable[list[KnownOrder]]) -> list[list[KnownOrder]]:

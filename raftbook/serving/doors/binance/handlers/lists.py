@@ -63,10 +63,10 @@ def placing(form: Form) -> Handler:
 
 
 async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fault | None:
-    """Returns the fault if Binance would refuse this list although the exchange would accept it."""
+    """Makes the checks that Binance has and our engine lacks. Returns the error for the list, or None."""
     state = call.reads.state
     if any(_is_in_use(state, order) for order in command.orders):
-        return None  # The list may be a resend, which only the matching engine can tell.
+        return None  # The request may be a resend. Let the engine decide, since only it can tell.
     if await live_list(call, None, command.client_list_id):
         return DUPLICATE
     if call.is_strict and command.list_type is not ListType.OTO:
@@ -77,7 +77,7 @@ async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fau
 
 
 def _is_in_use(state: State, order: NewOrder) -> bool:
-    """Whether a known order has this client order id with the same or a higher generation (the id's reuse counter)."""
+    """Whether the order's client order id is taken. Only an order with a higher `generation` may reuse an id."""
     namesake = remembered_order(state, order.client_order_id, order.account)
     return namesake is not None and (getattr(namesake, "generation", None) or 0) >= (order.generation or 0)
 
@@ -119,7 +119,7 @@ async def _answer(call: Call, execution: Execution, instrument: Instrument) -> J
 
 
 async def cancel(call: Call) -> object:
-    """Cancels a list by canceling one of its live orders. It tries each, since an order can end meanwhile."""
+    """Cancels a list by canceling any one of its open orders. If that order has just ended, tries the next."""
     instrument, values, signer = call.instrument(), call.values, call.known_signer
     list_id, name = values["orderListId"], values["listClientOrderId"]
     if list_id is None and name is None:

@@ -50,7 +50,7 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import TradingStatus
 
 Write = Callable[[Instrument], Json]
-"""Returns an answer's entry for one instrument."""
+"""A function that formats one instrument's entry in a response."""
 
 
 SYMBOL_STATUS: Final = matching("|".join([*dict.fromkeys(market_shapes.STATUSES.values()), "END_OF_DAY"]))._replace(
@@ -129,13 +129,16 @@ def reference_of(reads: Reads, instrument: Instrument, now: int) -> Json:
 
 
 async def reference_calculation(call: Call) -> Json:
-    """Always fails with "no reference price": ours is the last price, and Binance has no calculation type for that."""
+    """Always fails. Our reference price is the last trade's price, and Binance has no calculation type for that."""
     await named_symbols(call)
     raise BinanceError(NO_REFERENCE_PRICE)
 
 
 async def named_symbols(call: Call) -> list[str]:
-    """Returns the requested symbols, or all, filtered by `symbolStatus`. Raises if a single `symbol` does not match."""
+    """Returns the requested symbols (by default all) that have the status `symbolStatus`, if that is given.
+
+    Raises BinanceError if the request names one `symbol`, and that symbol has another status.
+    """
     found = await _with_status(call)
     if not found and call.values.get("symbol") is not None:
         raise BinanceError(OTHER_STATUS)
@@ -143,7 +146,7 @@ async def named_symbols(call: Call) -> list[str]:
 
 
 def live_pairs(state: State) -> list[str]:
-    """The symbols that this API lists, without those that have ended."""
+    """Returns the symbols that this API offers, except those of instruments that are closed for good."""
     known = instruments_of(state)
     return [symbol for symbol in live_symbols(state) if is_listed(known[symbol])]
 
@@ -249,7 +252,10 @@ async def _archived_trades(call: Call, symbol: str, limit: int) -> list[Trade]:
 
 
 async def _check_kept(call: Call, symbol: str) -> None:
-    """Raises if an archived symbol's trades are lost, since Binance's format cannot mark a result as incomplete."""
+    """Raises if the engine has dropped the symbol's trades, and the history database cannot supply them either.
+
+    Binance's format has no way to mark a result as incomplete.
+    """
     if has_dropped_trades(call.reads.state, symbol):
         await _archived_trades(call, symbol, 1)
 
@@ -275,7 +281,10 @@ async def aggregate_trades(call: Call) -> Items:
 
 
 def _recent_aggregates(reads: Reads, symbol: str, limit: int) -> list[Aggregate] | None:
-    """Aggregates the trades in memory. Returns None if there are too few; the oldest aggregate may be incomplete."""
+    """Returns the last `limit` aggregate trades from memory, or None if memory holds too few trades.
+
+    One extra aggregate is needed, because the oldest may have lost its first trades.
+    """
     kept, is_all = kept_trades(reads.state, symbol)
     found = aggregates_of([*map(decode_trade, kept)])
     return found[-limit:] if len(found) > limit or is_all else None

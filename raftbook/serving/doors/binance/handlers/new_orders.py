@@ -139,7 +139,7 @@ def order_from(
     echoed = spend if peg is None else values["price"]
     strategy_id, strategy_type = values["strategyId"], values["strategyType"]
     has_echo = echoed is not None or strategy_id is not None or strategy_type is not None
-    return NewOrder(  # Keywords would take twice as long.
+    return NewOrder(  # Positional arguments are twice as fast as keywords.
         values["symbol"],
         account,
         client_order_id,
@@ -167,7 +167,7 @@ def order_from(
 
 
 def _what_is_new(values: dict[str, Any]) -> str | None:
-    """Names a feature of this order that needs feature level `LEVEL`, or returns None if it uses none."""
+    """Returns the name of a feature that the order uses and that needs feature level `LEVEL`, or None."""
     kind: Kind = values["type"]
     if kind.takes_profit:
         return "A take-profit order"
@@ -181,7 +181,7 @@ def _what_is_new(values: dict[str, Any]) -> str | None:
 
 
 def below_level(call: Call, what: str) -> BinanceError:
-    """Returns the error for a missing feature level, or "try again" if this node may be stale."""
+    """Returns the error "`what` needs a higher feature level", or "try again" if this node may be behind."""
     return BinanceError(needs_level(what, LEVEL) if call.reads.stale_since is None else UNAVAILABLE)
 
 
@@ -195,7 +195,7 @@ def _made_strict(call: Call, command: NewOrder) -> NewOrder:
 
 
 def generation_of(call: Call) -> int:
-    """Returns the request's timestamp in µs as the order's generation.
+    """Returns the `generation` for a new order: the request's timestamp in µs.
 
     A higher generation lets an order reuse an ended order's client order id. A resent request has the same generation.
     """

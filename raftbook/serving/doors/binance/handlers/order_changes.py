@@ -81,7 +81,7 @@ async def cancel_all(call: Call) -> Items:
     instrument, signer = call.instrument(), call.known_signer
     execution = await execute(call, CancelAll(signer.account, instrument.symbol, None, signer.not_after))
     *canceled, last = execution.events
-    if isinstance(last, MassCanceled) and last.canceled_count > len(canceled):  # Only at feature level 5.
+    if isinstance(last, MassCanceled) and last.canceled_count > len(canceled):  # Possible only at feature level 5.
         raise OutcomeUnknownError("none of the orders can trade any more, but this node cannot list them all")
     if not canceled:
         raise BinanceError(NOT_CANCELED)
@@ -147,7 +147,7 @@ async def cancel_replace(call: Call) -> Json:
 
 
 def _check_name(call: Call, namesake: OrderState | None, old: OrderState | None) -> None:
-    """Raises before the cancel if the new order would fail because the order `namesake` has its client order id."""
+    """Raises if the new order cannot take its client order id from `namesake`, the order that has the id now."""
     if namesake is None or old is None or old.status not in LIVE_STATUSES:
         return
     is_copy = call.values["newClientOrderId"] is None  # A generated id repeats only if the request was resent.
@@ -181,7 +181,7 @@ async def _place(placement: Placement) -> _Part:
 async def amend(call: Call) -> Json:
     """Lowers the quantity of an order, which keeps its place in the book and its client order id."""
     instrument, signer, quantity = call.instrument(), call.known_signer, call.values["newQty"]
-    await catch_up(call)  # The exchange would also allow an increase, so check against the latest quantity.
+    await catch_up(call)  # We must refuse an increase ourselves, which needs the latest quantity.
     known = await find_order(call)
     if call.values["newClientOrderId"] not in (None, known.order.client_order_id):
         raise BinanceError(KEEPS_ITS_ID)
@@ -210,7 +210,7 @@ async def amend(call: Call) -> Json:
 
 
 def _is_in_pending_opo(state: State, order: OrderState) -> bool:
-    """Whether the order's list has a pending OPO order, whose quantity would not follow an amended working order."""
+    """Whether the order is in an OPO list that has a pending order. An amendment would not resize that order."""
     orders = [] if order.list_id is None else remembered_list(state, order.list_id, order.account)
     entered = [entered_terms(state, one.order_id) for one in orders if one.status is OrderStatus.INACTIVE]
     return any(terms is not None and terms.quantity is None for terms in entered)

@@ -136,7 +136,7 @@ async def _changed_in(call: Call, orders: Sequence[bytes], times: range) -> list
 
 
 async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_first: bool) -> list[KnownOrder]:
-    """Returns the earliest or latest orders by last change, so that a client that pages by time misses none."""
+    """Returns the first or last `limit` orders in `times`. Picks by last change, so paging by time skips none."""
 
     def page_of(orders: Iterable[KnownOrder]) -> list[KnownOrder]:
         by_id = {one.order.order_id: one for one in orders}
@@ -159,7 +159,7 @@ async def account_orders(
     choose: Callable[[Iterator[OrderState]], Iterable[OrderState]],
     from_order_id: int = 0,
 ) -> Sequence[bytes]:
-    """Returns the account's orders that `choose` selects from them by rising id. They stay encoded to save memory."""
+    """Passes the account's orders to `choose`, by rising id. Returns those it yields, encoded to save memory."""
     conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
 
     def chosen() -> Iterator[bytes]:
@@ -201,7 +201,7 @@ async def amendment_count(call: Call, order_id: int) -> int:
 
 
 async def prevented_matches(call: Call) -> list[Json]:
-    """Lists prevented self-trades by rising id. The id of each is the id of the order that it ended."""
+    """Lists prevented self-trades by rising `preventedMatchId`, which is the id of the order that was canceled."""
     instrument, values = call.instrument(), call.values
     match_id, order_id, from_id = values["preventedMatchId"], values["orderId"], values["fromPreventedMatchId"]
     if (match_id is None) == (order_id is None) or (match_id is not None and from_id is not None):

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Submits new orders and simple cancels, and builds their responses. /ws-api calls these steps without a task."""
+"""Submits new orders and simple cancels, and builds their responses. The fast path of /ws-api also uses this."""
 
 from __future__ import annotations
 
@@ -133,7 +133,7 @@ def cancellation_of(
 ) -> Cancellation:
     """Builds a cancel. If both ids are given, the order must match both. `name` is the cancel's own client id."""
     instrument, signer = call.instrument_in(state), call.known_signer
-    # If this node does not know the order yet, the exchange decides.
+    # Refuse an order of another symbol or account. If this node does not know the order, leave it to the engine.
     if order_id is None:
         symbol = symbol_of_order(state, client_order_id or "", signer.account)
         is_another = symbol is not None and symbol != instrument.symbol
@@ -169,7 +169,7 @@ async def submit(call: Call, command: Command) -> Execution:
     else:
         report = await call.submit(call.caller, command)
     if report.whole is not None and type(command) is CancelAll:
-        return report.whole  # Use the uncut result: Binance's answer lists every canceled order.
+        return report.whole  # Binance lists every canceled order, so use the result with all its events.
     return execution_of(report)
 
 

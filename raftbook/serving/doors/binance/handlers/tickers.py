@@ -36,7 +36,6 @@ from raftbook.vocabulary.types import DAY_NS
 
 AVERAGE_MINUTES: Final = 5
 MOST_SYMBOLS: Final = 100
-"""The most symbols in a request for rolling or trading-day tickers."""
 
 _MINUTE: Final = CANDLE_INTERVALS["1m"]
 _WINDOW: Final = re.compile(r"([1-9][0-9]?)([mhd])", re.ASCII)

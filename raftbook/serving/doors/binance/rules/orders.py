@@ -63,7 +63,7 @@ def check_amendment(own: SymbolRules, instrument: Instrument, order: OrderState,
     price = None if order.order_type is OrderType.STOP else _price(order.price, instrument)
     prices = () if price is None else (price,)
     terms = Terms(order.side, _exact(quantity), prices, stop_price=_price(order.stop_price, instrument))
-    _refuse(broken_by_terms(own.filters, [terms], None))  # No last price: an amendment keeps its price.
+    _refuse(broken_by_terms(own.filters, [terms], None))  # None skips the checks against the last price.
     most = own.filter("MAX_NUM_ORDER_AMENDS").max_num_order_amends
     if most is not None and count >= most:
         raise BinanceError(_TOO_MANY_AMENDMENTS)

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The fast path for ExecutionReports, which are nearly all messages. It reads each encoded order in one pass.
+"""Builds ExecutionReports straight from the engine's encoded bytes, for speed: most messages are of this type.
 
 The engine encodes the input as SessionReport, OrderState and Fill (vocabulary/events.py). The format strings spell out
 the tag numbers, because compiled code can then join the pieces in one step.
@@ -90,7 +90,7 @@ _MOST_TERMS: Final = 10_000
 
 @final
 class _Numbers:
-    """Caches formatted prices and quantities. Shared by instruments with the same decimals and price floor."""
+    """Caches prices and quantities as text. Instruments that format numbers alike share one cache."""
 
     __slots__ = ("_instrument", "_prices", "_quantities")
 
@@ -138,7 +138,7 @@ def _numbers_of(instrument: Instrument) -> _Numbers:
 
 @final
 class _Terms:
-    """Cached FIX text for an order's account, symbol, side and time in force. `type_text` is for simple orders."""
+    """Caches as FIX text an order's account, symbol, side, time in force (`text`) and order type (`type_text`)."""
 
     __slots__ = ("instrument", "numbers", "side_letter", "symbol", "text", "type_text")
 
@@ -178,7 +178,7 @@ def _type_of(order: OrderState) -> list[Field]:
 
 
 def _amount_of(order: OrderState) -> str | None:
-    """Returns the order's CashOrderQty (152). A buy has one only if it came through FIX."""
+    """Returns the order's CashOrderQty (152), or None. A buy keeps it in its label, which only FIX fills this way."""
     tail: Any = order
     if tail.proceeds is not None:
         return decimal_text(tail.proceeds.mantissa, tail.proceeds.decimals)
@@ -192,7 +192,7 @@ def route_of(order: OrderState, routes: Routes) -> str:
 
 
 def is_filled_by_replace(report: SessionReport) -> bool:
-    """Whether a replace cut the quantity to the filled quantity or less. The engine cancels; FIX shows Filled."""
+    """Whether a replace left nothing open of a partly filled order. Our engine cancels it, but FIX calls it Filled."""
     has_traded = report.order is not None and report.order.filled_quantity > 0
     return has_traded and report.reason == Reason.REPLACED_TO_ZERO and report.former_name is not None
 
@@ -202,7 +202,10 @@ def as_filled(order: OrderState) -> OrderState:
 
 
 def standing(order: OrderState, taken_back: tuple[int, int], instrument: Instrument) -> OrderState:
-    """Subtracts busted trades, given as (quantity, notional), from the order. A filled order becomes canceled."""
+    """Returns the order without its busted fills, whose total (quantity, notional) is `taken_back`.
+
+    An order that was filled is then no longer complete, so it shows as canceled.
+    """
     quantity, notional = taken_back
     if not quantity:
         return order
@@ -225,12 +228,11 @@ def _status_text(status: i64, filled: i64) -> bytes:
 
 
 def status_of(order: OrderState) -> str:
-    """Returns the order's OrdStatus (39)."""
     return _status_text(int(order.status), order.filled_quantity).decode()
 
 
 def is_execution(report: bytes) -> bool:
-    """Whether an encoded report describes an order's change or fill. All other reports have more fields."""
+    """Whether an encoded report is about a change or fill of an order. These have the fewest fields of all reports."""
     cursor = Cursor()
     cursor.open(report, 0)
     return cursor.field_count <= _FILL + 1

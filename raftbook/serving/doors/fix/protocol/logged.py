@@ -59,7 +59,7 @@ from raftbook.vocabulary.types import (
 )
 
 LOGOFF_WAIT_S: Final = 0.1
-"""How long a Logon waits for the previous connection's logoff, whose exact sequence numbers avoid a gap."""
+"""How long a Logon waits for the previous connection to record its final MsgSeqNums, which avoids a sequence gap."""
 
 READ_A_POLL: Final = 500
 """The most stored reports that one poll searches to find out whether a resent request was already answered."""
@@ -77,7 +77,7 @@ _AT_ONCE: Final = frozenset(
         kinds.BUSINESS_MESSAGE_REJECT,
     )
 )
-"""Message types handled at once. Other types get a direct reply, which must not overtake earlier reports."""
+"""Message types that need not wait. Others wait until earlier reports are sent, so that replies stay in order."""
 
 
 class _Answered:
@@ -152,17 +152,17 @@ class LoggedSession:
         self._asks_until_s: float | None = None
         """While a Logon is unanswered: when to stop waiting for the previous connection's logoff."""
         self._seen: int | None = None
-        """While a logon command is in flight: the session's connection counter at the time it was submitted."""
+        """The session's count of connections when we submitted `SessionLogon`. None unless that command is pending."""
         self._knows_incoming = False
-        """Whether every request below MsgSeqNum `next_incoming` is, or will be, in the Raft log."""
+        """Whether the logoff may record `next_incoming`: true once logged on, unless queued requests were dropped."""
         self._may_be_forgotten = False
         """Whether the client resumes a session that the cluster has no record of, and so may resend old requests."""
         self._answers_step: int | None = None
         self._answers_end: int | None = None
-        """The next message waits for `_answers_step` commands to execute, then for the reports below this number."""
+        """The state of `_end_of_answers`: the count of commands that must execute first, and then its cached result."""
         self._answered = _Answered()
         self._has_rejected = False
-        """Whether the last message was rejected. A reject is a stored report, so the next message needs room too."""
+        """Whether the last message was rejected. If so, the next one waits while too many reports are unsent."""
         self._has_routes = False
         """Whether any request so far had third-party routing fields, such as OnBehalfOfCompID."""
         self._most_unsent = 1
@@ -237,7 +237,7 @@ class LoggedSession:
                 "Use the SenderCompID of a session that exists, or ask the operator for `raftbook fix forget`"
             )
         elif kept is not None and kept.awaits_reset and logon.number != 1:
-            # Otherwise the client would ignore the waiting reports for their low numbers, and resend old requests.
+            # Without a reset of its own, the client would discard our reports as too low, and resend old requests.
             self._refuse("an administrator has reset this session; log on with MsgSeqNum 1", logout_number=1)
         elif numbers is None and kept is not None and kept.is_connected and now.monotonic_s < waits_until_s:
             self.due_at_s = waits_until_s
@@ -245,7 +245,7 @@ class LoggedSession:
             self._seen = 0 if kept is None else kept.connection
             resets = logon.number == 1
             is_too_low = not resets and kept is not None and logon.number < kept.next_incoming
-            # While an older connection is alive, its outgoing MsgSeqNum may still rise before this logon executes.
+            # Check tag 789 only if no older connection is alive, since that could still raise our outgoing MsgSeqNum.
             is_too_high = kept is not None and not kept.is_connected and logon.expects_too_much(kept.last_mark[0])
             cancels = logon.cancels_on_disconnect and not (is_too_low or is_too_high)
             next_outgoing = None if numbers is None else numbers.next_outgoing
@@ -257,7 +257,7 @@ class LoggedSession:
         self._session.refuse(f"Logon refused: {reason}", logout_number=logout_number)
 
     def _conclude_logon(self, now: Now) -> None:
-        """Answers the Logon once its command has executed. If the command had no effect, the next review retries."""
+        """Answers the Logon after `SessionLogon` has executed. If the engine ignored it, `review` submits another."""
         kept, seen, self._seen = self._held(), self._seen, None
         if kept is None or kept.connection == seen:
             return
@@ -309,9 +309,10 @@ class LoggedSession:
         return True
 
     def _end_of_answers(self) -> int:
-        """Returns the report number that follows the answers to all earlier messages (MAX_INTEGER until they execute).
+        """Returns the number of the first report after the answers to all earlier messages.
 
-        The number is then fixed, so a steady flow of new reports cannot delay the next message forever.
+        Returns MAX_INTEGER until their commands have executed. The result is cached, so that new reports cannot delay
+        the next message forever.
         """
         steps = self._steps
         if self._answers_step is None:
@@ -321,10 +322,10 @@ class LoggedSession:
         return MAX_INTEGER if self._answers_end is None else self._answers_end
 
     def _may_be_repeated(self, request: Message) -> bool:
-        """Whether the request may be a duplicate that only its ClOrdID can reveal.
+        """Whether we must look up the request's ClOrdID to rule out a duplicate.
 
-        That is so with PossResend, and for a PossDup mass cancel, which may date from before a sequence reset. A
-        PossDup message numbered below the Logon fills a gap, so it is certainly new and may reuse a ClOrdID.
+        True for PossResend. Also true for a PossDup mass cancel, which may have run before a sequence reset, unless its
+        MsgSeqNum is below the Logon's. In that case it fills a gap, so we have never seen it.
         """
         if request.unchecked(tags.POSS_RESEND) == "Y":
             return True
@@ -380,7 +381,7 @@ class LoggedSession:
         self._session.send(request.answers(found))
 
     def reject(self, refused: Reject | Refusal, next_incoming: int, /) -> None:
-        """Sends a refusal through the Raft log. Otherwise it could be lost, or a resend of the request could run."""
+        """Stores the reject in the Raft log, so that it survives a failover and a resent request cannot run."""
         self._has_rejected = True
         kept, log, reports = self._accepted.kept, self._log, self._accepted.reports
         numbers = kept.session_id, kept.connection, next_incoming
@@ -420,4 +421,4 @@ class LoggedSession:
             self.reject(request, next_incoming)
             return
         self._steps.add_request(step_of(request, kept.session_id, kept.connection, next_incoming), request.command)
-        self._accepted.mark(sends_reports=True)  # Reserve MsgSeqNums for the answer in the request's own log entry.
+        self._accepted.mark(sends_reports=True)  # Reserve the answer's MsgSeqNum now, in the same log entry.

@@ -23,13 +23,12 @@ class Purpose(Enum):
 
     @property
     def role(self) -> Role:
-        """The role that a key needs for such a session."""
         return Role.TRADE if self is Purpose.TRADING else Role.READ
 
 
 @dataclass(frozen=True, slots=True)
 class Logon:
-    """A parsed Logon, with the CompIDs as the client sent them. `number` is its MsgSeqNum; 1 resets both sides."""
+    """A parsed Logon. `number` is its MsgSeqNum. A Logon with number 1 resets both sides' sequence numbers."""
 
     sender: str
     target: str
@@ -45,7 +44,7 @@ class Logon:
     """NextExpectedMsgSeqNum (789): the client expects a resend from this number on. 0 if not given."""
 
     def expects_too_much(self, next_outgoing: int) -> bool:
-        """Whether tag 789 is above our next MsgSeqNum. One extra is allowed: QuickFIX/Go counts our Logon reply."""
+        """Whether NextExpectedMsgSeqNum (789) is too high. One too many is fine: QuickFIX/Go counts our Logon reply."""
         return self.next_expected > next_outgoing + 1
 
 

@@ -139,7 +139,7 @@ def unpacked(data: bytes) -> list[Outgoing]:
 
 
 class ChangedLevels:
-    """The price levels that a run of updates changed, with their quantities before (`old`) and after (`new`).
+    """Collects the price levels changed by several book updates, with their `old` and `new` quantities.
 
     Both map MDEntryType to {rank: quantity}. The rank is the price, negated for bids so that the best sorts first.
     """
@@ -149,7 +149,7 @@ class ChangedLevels:
         self.new: dict[str, dict[int, int]] = {_BID: {}, _OFFER: {}}
 
     def add(self, updates: Sequence[FeedUpdate]) -> None:
-        """Adds the next updates. Subscribers share this object, so it may get the same updates again."""
+        """Merges in the updates' level changes. Subscribers share this object, so an update may be added twice."""
         records = [held.touched.changes for held in updates]
         after = quantities_after(records)
         for key, quantity in quantities_before(records).items():
@@ -221,7 +221,7 @@ class BookChannel(OwnFormat):
     def _messages(self, feed: Feed, updates: Sequence[FeedUpdate], changed: ChangedLevels) -> list[bytes]:
         """Returns FIX market data messages for `updates`, plus the earlier price level changes in `changed`.
 
-        With a depth limit (`cut`), `updates` must end with the latest update, since the current book is read too.
+        With a depth limit, the current book is read too, so `updates` must reach up to the book's latest update.
         """
         if self.is_too_deep(feed):
             return [_packed(outgoing(kinds.LOGOUT, (tags.TEXT, f"{self.symbol}: {TOO_DEEP}")))]
@@ -254,7 +254,7 @@ class BookChannel(OwnFormat):
         depth, sign = self.cut, -1 if side is Side.BUY else 1
         lost = sum(map(bool, old.values())) - sum(map(bool, new.values()))
         if old and 0 < depth < level_count_of(feed, self.symbol, side) + max(0, lost):
-            # Each new level can have pushed one other level out of the depth.
+            # Read one level deeper for each added level, to find the levels that were pushed out of the client's view.
             added = sum(not quantity for quantity in old.values())
             new = {sign * price: quantity for price, quantity in levels_of(feed, self.symbol, side, depth + added)}
             old = dict(nsmallest(depth, (level for level in (new | old).items() if level[1])))
@@ -367,7 +367,6 @@ class StatusChannel(OwnFormat):
         yield _packed(self.status(feed))
 
     def status(self, feed: Feed) -> Outgoing:
-        """Returns the symbol's SecurityStatus message. An unknown symbol gets the status "unknown or invalid"."""
         return self._message(status_of(feed, self.symbol) if self.symbol in instruments_of(feed) else None)
 
     def messages_after(self, feed: Feed, position: int, /) -> list[bytes] | None:

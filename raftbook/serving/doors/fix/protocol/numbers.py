@@ -23,13 +23,13 @@ REPORTS_LOST: Final = (
 )
 
 MARKS_A_WINDOW: Final = 20
-"""A mark covers a limited number of reports. It is renewed this many times in that range, to avoid stalling."""
+"""A mark reserves MsgSeqNums for N reports. We renew it every N / MARKS_A_WINDOW reports, before it runs out."""
 
 
 class LogNumbers:
-    """Hands out one connection's outgoing MsgSeqNums, but only those that an executed `SessionMark` allows.
+    """Hands out one connection's outgoing MsgSeqNums, once a `SessionMark` in the Raft log has reserved them.
 
-    Call `follow` before each poll, because installing a snapshot replaces the engine's objects.
+    Call `follow` before each poll to refresh `kept`, which goes stale when the node installs a Raft snapshot.
     """
 
     def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
@@ -37,7 +37,6 @@ class LogNumbers:
         self.next_outgoing, self.next_report = kept.last_mark
         self._marked_from = self.next_outgoing
         self.holds_reports = False
-        """While true, new reports are held back."""
         self._session = session
         self._log = log
         self._instruments = instruments_of(log.state)

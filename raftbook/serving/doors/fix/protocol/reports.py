@@ -1,9 +1,9 @@
 # Compiled with mypyc.
 """Turns the reports that the engine stores for a session into messages, using only standard FIX 4.4.
 
-Messages depend only on replicated state, so every node builds the same ones, also in a resend. The exception is routing
-fields that are not in the Raft log; only the connection that received them knows them. A resent reject names its order
-only while the order's earlier reports are still stored.
+Messages depend only on replicated state, so every node builds the same ones, also in a resend. There are two
+exceptions. Routing fields that are not in the Raft log are known only to the connection that received them. And a
+resent reject lacks the OrderID once the engine has dropped that order's earlier reports.
 """
 
 from __future__ import annotations
@@ -129,7 +129,10 @@ class _RefusedNames:
 
 @final
 class Reports:
-    """Builds a session's messages from its reports. Methods take the session, since a snapshot may replace it."""
+    """Builds a session's messages from its stored reports.
+
+    Each call passes the engine's session record (`kept`), since installing a Raft snapshot replaces that object.
+    """
 
     __slots__ = ("_account", "_executions", "_filled", "_is_drop_copy", "_refused", "_searched_end", "routes")
 
@@ -139,7 +142,7 @@ class Reports:
         self.routes = Routes()
         self._executions = ExecutionText(self.routes, is_drop_copy=kept.is_drop_copy)
         self._filled: dict[int, int] = {}
-        """Maps the id of an order that a replace cut to its filled quantity to the number of that report."""
+        """Maps order id to report number, for the orders that show as Filled because a replace left nothing open."""
         self._searched_end = 0
         self._refused = _RefusedNames()
 
@@ -163,7 +166,7 @@ class Reports:
         instruments: Mapping[str, Instrument],
         at: SessionReport | None = None,
     ) -> OrderState:
-        """Returns the order as FIX shows it, without busted trades: now, or as of the report `at`."""
+        """Returns the order as FIX shows it, less the fills busted so far or, with `at`, busted up to that report."""
         if at is None:
             taken_back = kept.taken_back(order.order_id)
         else:
@@ -171,7 +174,7 @@ class Reports:
         return standing(self._filled_if_replaced(order, kept), taken_back, instruments[order.symbol])
 
     def _filled_if_replaced(self, order: OrderState, kept: KeptSession) -> OrderState:
-        """Returns a canceled order as Filled if a replace cut it to its filled quantity. Other orders are unchanged."""
+        """Returns the order with the status Filled if it was canceled only because a replace left nothing open."""
         if order.status is not OrderStatus.CANCELED or not order.filled_quantity:
             return order
         end = kept.end_of_reports
@@ -223,7 +226,7 @@ class Reports:
     def _route_of(self, report: SessionReport, request: str | int) -> str:
         """Returns a request's routing fields: from the stored report, or else from this connection's cache."""
         label = None if report.note is None else label_in(report.note)
-        is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # A duplicate carries the original order's label.
+        is_copy = report.reason == Reason.DUPLICATE_CLIENT_ORDER_ID  # Then the label is the original order's.
         if report.command is not None and report.command.find(_LABEL_PREFIX) >= 0 and not is_copy:
             command = decode_command(report.command)
             first = command.orders[0] if isinstance(command, NewList) else command
@@ -247,7 +250,7 @@ def _last_report_of(name: str, kept: KeptSession, report_number: int, seen: _Ref
     """
     oldest, end = max(kept.first_report, report_number - LOOK_BACK), report_number
     if kept.order_id_of(name) is None and not seen.may_have(name, oldest):
-        return None  # The session indexes the ClOrdIDs of its stored executions, so a search would find nothing.
+        return None  # No stored report has this ClOrdID, so skip the search.
     order: OrderState | None = None
     marks, steps = _marks_of(name), 0
     while order is None:
@@ -420,7 +423,7 @@ def _refusal_report(
 
 
 def _list_reject(refusal: Refusal, code: Field, time_ns: int, text: str) -> Outgoing:
-    """Rejects all orders of a list in one ListStatus, since a report has only one MsgSeqNum."""
+    """Returns one ListStatus that rejects all orders of a list. One stored report can become only one message."""
     zeros = [(tag, 0) for tag in (tags.LEAVES_QTY, tags.CXL_QTY, tags.AVG_PX)]
     of_each: list[Field] = [(tags.CUM_QTY, 0), (tags.ORD_STATUS, REJECTED), *zeros, code]
     return outgoing(

@@ -70,7 +70,7 @@ class Numbering(Protocol):
     def next_outgoing(self) -> int: ...
 
     def take_own(self) -> int | None:
-        """Returns the MsgSeqNum for a non-resendable message, or None to wait. No report is taken during the wait."""
+        """Returns a MsgSeqNum for a message other than a report. After None, the session retries before any report."""
 
     def take_report(self) -> Numbered | None:
         """Returns the next unsent report with its MsgSeqNum, or None if there is none or it must wait."""
@@ -92,10 +92,10 @@ class Log(Protocol):
         """The reason why the node currently refuses new orders, or "" if it accepts them."""
 
     def may_ask(self, outstanding: int, /) -> bool:
-        """Whether the client may send one more message while `outstanding` commands are not executed yet."""
+        """Whether the limits allow one more message from the client, given its `outstanding` unexecuted commands."""
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
-        """Submits as many leading commands as fit, possibly none. Returns the sequence numbers that they got."""
+        """Submits all the commands or none. Returns the node's sequence numbers for them (not MsgSeqNums)."""
 
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
         """Runs the large read `begin` without blocking, and passes its result to `then`. Failure ends the session."""

@@ -58,13 +58,13 @@ from raftbook.serving.doors.fix.protocol.service import (
 MAX_CLOCK_DIFFERENCE_S: Final = 120
 MAX_EARLY_MESSAGES: Final = 1_000
 MAX_EARLY_BYTES: Final = 1 << 20
-"""Limits on messages buffered after a sequence gap. More are dropped; the open-ended ResendRequest fetches them."""
+"""Limits on messages buffered after a sequence gap. Further ones are dropped: our ResendRequest covers them too."""
 TEST_AFTER_HEARTBEATS: Final = 1.5
 """A silent client gets a TestRequest after this many heartbeat intervals, and has one more to answer it."""
 RESEND_WAIT_S: Final = 1.0
-"""How long new reports are held after a Logon, in case a ResendRequest follows. Some engines would deliver them twice.
+"""How long new reports are held after a Logon. If a ResendRequest followed them, some clients would see them twice.
 
-The wait ends early when the client answers our TestRequest, since a client with a gap would have asked before that.
+The wait ends early when the client answers our TestRequest, since any ResendRequest would have come first.
 """
 STEPS_A_POLL: Final = 128
 BYTES_A_POLL: Final = 64 << 10
@@ -89,7 +89,7 @@ class Now(NamedTuple):
     monotonic_s: float
     wall_ns: int
     rivals_ahead_ns: tuple[int, ...] = ()
-    """The offsets from `wall_ns` of other nodes' clocks, if it is unclear which clock is right."""
+    """How far other nodes' clocks are ahead of `wall_ns`. Empty unless it is unclear whose clock is right."""
 
 
 # The states of a session. They are ints, since reading an enum member takes five times as long.
@@ -108,7 +108,7 @@ def too_low(expected: int, received: int) -> str:
 
 
 def _sending_time(message: Message, since_ns: int, now_ns: int) -> int:
-    """Returns the SendingTime. Raises FieldError if it is far outside the arrival window `since_ns` to `now_ns`."""
+    """Returns the SendingTime. Raises FieldError if it is long before `since_ns` or long after `now_ns`."""
     sent_ns, allowed_ns = message.time(tags.SENDING_TIME), MAX_CLOCK_DIFFERENCE_S * SECOND_NS
     if not since_ns - allowed_ns <= sent_ns <= now_ns + allowed_ns:
         problem = f"is more than {MAX_CLOCK_DIFFERENCE_S} s from {time_text(now_ns)}; correct the clock, and use UTC"
@@ -141,7 +141,6 @@ class Session:
         """When to poll again if nothing else happens."""
         self.end_reason = ""
         self.has_logged_out = False
-        """Whether we have sent a Logout."""
         self.has_refused_logon = False
         self.notes: list[str] = []
         """Warnings about the client's behavior. The connection logs them and empties the list."""
@@ -160,7 +159,6 @@ class Session:
         self._is_logon_taken = True
         self._sender = self._target = ""
         self._comp_ids = b""
-        """SenderCompID and TargetCompID, encoded for outgoing messages."""
         self._time_text = b""
         """The SendingTime shared by all messages of this poll. Empty until the first is written."""
         self._service: Service | None = None
@@ -177,7 +175,7 @@ class Session:
         self._early_bytes = 0
         self._asked_up_to = 0
         self._announced = 0
-        """The NextExpectedMsgSeqNum (789) in our Logon reply. 0 if we sent none, or after a suspect gap fill."""
+        """The NextExpectedMsgSeqNum (789) in our Logon reply, or 0 if none. `_take_gap_fill` may reset it to 0."""
         # Writing.
         self._own: deque[Outgoing | LongMessage | Iterator[Outgoing]] = deque()
         self._resend = range(0)
@@ -237,7 +235,7 @@ class Session:
         return b"".join(out)
 
     def take_logon(self) -> Logon | None:
-        """Returns the pending Logon once, else None. A sequence reset during the connection brings another Logon."""
+        """Returns each new Logon once, otherwise None. A client may send another Logon to reset the numbers."""
         is_new = self._state == _DECIDING and not self._is_logon_taken
         self._is_logon_taken = True
         return self._logon if is_new else None
@@ -269,11 +267,12 @@ class Session:
         self._put_first(answer)
         self._logon_number = numbering.next_outgoing
         if logon.number > expected and logon.next_expected:
-            # With tag 789, the client must resend on its own. If not, its TestRequest reply reveals the gap.
+            # A client that uses tag 789 must resend unasked, so send no ResendRequest. If the client fails to, its
+            # reply to the TestRequest below shows the gap again.
             self._early[logon.number] = _ANSWERED
         elif logon.number > expected:
             self._keep_early(logon.number, _ANSWERED)
-        # Send the TestRequest after our ResendRequest. Otherwise the client's gap fill would skip its own reply.
+        # The TestRequest must follow our ResendRequest, or the client's gap fill would skip the answering Heartbeat.
         if awaits_resend or (logon.number > expected and logon.next_expected > 0):
             self.send(outgoing(kinds.TEST_REQUEST, (tags.TEST_REQ_ID, self._logon_number)))
 
@@ -401,10 +400,11 @@ class Session:
         return self._framed(first, kind, encoded(more_header) + body)
 
     def _end_of_fill(self, first: int, stop: int) -> int:
-        """Returns the NewSeqNo of a gap fill. The fill stops after our Logon, since our ResendRequest may follow it.
+        """Returns the NewSeqNo of a gap fill. A gap fill that covers our Logon ends right after it.
 
-        QuickFIX counts a queued Logon when its number comes up, and then ignores a gap fill that starts at that number.
-        It does not count a queued ResendRequest. It would see a new gap, and filling that would skip our next message.
+        Our Logon may be followed by our ResendRequest. QuickFIX queues both, but counts only the Logon, and ignores a
+        gap fill that starts at the Logon's number. So the ResendRequest needs a gap fill of its own. Otherwise QuickFIX
+        sees a new gap, and filling that gap would skip our next message.
         """
         logon = self._logon_number
         return min(stop, logon + 1) if logon > 1 and first <= logon else stop
@@ -475,7 +475,7 @@ class Session:
         self._has_read_all = message is None
         if message is None:
             return False
-        self._heard_at_s, self._tested_at_s = self._now.monotonic_s, None  # Our pause is not client silence.
+        self._heard_at_s, self._tested_at_s = self._now.monotonic_s, None  # A held message counts as a sign of life.
         service = self._service
         if service is not None and (self._own or self._resend or not service.may_take(message)):
             return False
@@ -563,7 +563,7 @@ class Session:
             kind = message.kind if _is_kind(message.kind) else message.kind[:1]
             reject = Reject(max(number, 0), kind, error.tag, error.reason, str(error))
             if error.reason in (WRONG_COMP_ID, WRONG_TIME) and number == expected:
-                service.reject(reject, self.next_incoming)  # Its MsgSeqNum is used up, so the Reject must not be lost.
+                service.reject(reject, self.next_incoming)  # `service` can store the Reject, so it survives the Logout.
                 self._held, self._logout_reason = _LOGOUT, reject.text
             elif error.reason in (WRONG_COMP_ID, WRONG_TIME):
                 self.send(reject.message())
@@ -624,8 +624,8 @@ class Session:
             # QuickFIX/J may end its resend with an empty gap fill. Its next message has the same number.
             self.next_incoming = number
         elif number == self._announced and new_number > logon.number + 1:
-            # QuickFIX/Go skips its stored requests, and one number more. It resends them only after a ResendRequest.
-            # Any other client just repeats its gap fill, and the second one counts.
+            # QuickFIX/Go's gap fill wrongly skips requests that we never got, and one extra number. So ignore the gap
+            # fill and send a ResendRequest. A correct client just repeats its gap fill, which we then accept.
             self.next_incoming, self._announced, self._asked_up_to = number, 0, 0
             self._ask_for_resend(number)
         else:

@@ -57,7 +57,6 @@ class MassStatus:
     """Answers an OrderMassStatusRequest. `size` estimates the cost of finding its orders."""
 
     def __init__(self, message: Message, log: Log, kept: KeptSession, route: str) -> None:
-        """Parses the request. Raises FieldError."""
         self._request_id = message.name(tags.MASS_STATUS_REQ_ID)
         scope, side = message.choice(tags.MASS_STATUS_REQ_TYPE, _MASS_STATUS_TYPES), orders.side_of(message)
         symbol = message.name(tags.SYMBOL) if scope == orders.ONE_SYMBOL else None
@@ -109,7 +108,7 @@ def with_order(refusal: Refusal, state: State, session_id: int, reports: Reports
 
 
 COMPLETED_TAGS: Final = [tags.ORDER_ID, tags.CASH_ORDER_QTY, tags.EXPIRE_TIME, tags.STOP_PX, tags.PEG_OFFSET_VALUE]
-"""Tags that need the checks of `Completion`. A request with none of them and no rare field skips those checks."""
+"""A request goes through `Completion` only if it has one of these tags, or if `Message.has_rare_fields` is true."""
 _MOST_NAMES: Final = 20_000
 
 

@@ -15,7 +15,7 @@ LateStep = Callable[[], SessionCommand]
 
 
 class Steps:
-    """A connection's queue of commands. Requests are submitted together by `flush`. Reading pauses while it blocks."""
+    """A connection's queue of commands. While a command cannot be submitted, the session takes no more messages."""
 
     def __init__(self, log: Log, account: str) -> None:
         self.is_waiting = False
@@ -26,7 +26,6 @@ class Steps:
         self._log = log
         self._account = account
         self._waiting: list[tuple[SessionCommand | LateStep, Command | None]] = []
-        """The commands that have not been submitted yet."""
         self._entered: deque[range] = deque()
         """The sequence numbers of the commands that are submitted, but not yet executed."""
 
@@ -42,7 +41,7 @@ class Steps:
         self.outstanding += 1
 
     def review(self) -> None:
-        """Counts executed commands, and submits waiting ones. Reads only state, so it also works after a snapshot."""
+        """Counts executed commands, even those that arrived in a Raft snapshot. Then submits waiting commands."""
         executed = last_executed_of(self._log.state, self._log.origin)
         while self._entered and self._entered[0].start <= executed:
             sequences = self._entered.popleft()

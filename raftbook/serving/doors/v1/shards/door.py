@@ -30,7 +30,7 @@ def door_of_gateway(desk: ShardDesk, tls: NodeTls | None, *sources: Metrics) -> 
     )
 
     def tell_log_time(_: Scope) -> list[tuple[bytes, bytes]]:
-        """Returns a header with the latest clock of all shards, so that deadlines based on it hold in every shard."""
+        """Returns a header with the time of the shard whose clock is furthest ahead. Clients base deadlines on it."""
         log_time = max(upstream.client.log_time_now for upstream in desk.shards.upstreams.values())
         return [(LOG_TIME_HEADER.lower().encode(), b"%d" % log_time)]
 
