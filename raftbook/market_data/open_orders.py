@@ -1,7 +1,7 @@
 """Tracks the open orders of one symbol from its events, by the rules of engine/SEMANTICS.md.
 
-An order is queued at its price level as soon as it is open, even if it trades first. No other order joins that level
-meanwhile, so at the end of the command the order has the same queue position as in the engine.
+The engine matches a new order first, and then queues the rest. This module queues it first, and then applies its
+trades. The queue position is the same, because no other order joins that price level in between.
 """
 
 from __future__ import annotations
@@ -69,7 +69,7 @@ class OpenOrders:
             self._put(order_id, order if order.leaves_quantity else None)
 
     def take_changes(self) -> tuple[OrderChange, ...]:
-        """Ends the batch and returns its net changes to the book. Orders that moved to a queue's back come last."""
+        """Returns the net changes to the book since the last call. Changes with `to_back` come last in the result."""
         changes = []
         for order_id, old in self._before.items():
             new = self.by_id.get(order_id)
