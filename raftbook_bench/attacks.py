@@ -157,7 +157,7 @@ def stop(number: int, side: Side, stop_price: int) -> NewOrder:
 
 
 def refused(number: int, **changes: Any) -> NewOrder:
-    """Returns an order with an invalid quantity. The exchange remembers its refusal until `not_after`."""
+    """Returns an order that is rejected for its quantity. The engine remembers the rejection until `not_after`."""
     return limit(number, SELL, 100, **({"not_after": 10} | changes))._replace(quantity=TENTH)
 
 
@@ -431,7 +431,7 @@ def auction_leaves_many_over(size: int = 50_000) -> Growing:
 
 def auction_refuses_for_its_range(size: int = 50_000) -> Growing:
     """One `uncross` cancels `size` sell orders in turn, because their traded value would exceed 64 bits"""
-    # A sell's value fits 64 bits at its own price of 1. At the last trade's price, one fill uses up that range.
+    # The sells are valid at their limit of 1, but trade at 2**30. After one fill, the next would overflow 64 bits.
     last_trade = [limit(2 * size, SELL, 2**30), market(2 * size + 1, BUY, 1)]
     orders = [limit(number, SELL, 1, 2**40) for number in range(size)]
     orders += [limit(size + number, BUY, 2**30, 2**32) for number in range(size)]

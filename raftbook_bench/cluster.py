@@ -69,7 +69,7 @@ LASTING: Final = "a lasting run"
 LONG_RUN: Final = 10
 """The duration of the long run, as a multiple of `Bench.seconds`. By default it takes 100 s."""
 RESTARTS: Final = 3
-"""The number of restarts after the long run, once for kills and once for clean stops."""
+"""After the long run, the cluster is restarted this many times by a kill, and as many times by a clean stop."""
 TO_ETCD: Final = {"rate_to_etcd": ("orders_per_s", "etcd_orders_per_s"), "p50_to_etcd": ("p50_ms", "etcd_p50_ms")}
 IN_ROUNDS: Final = ("orders_per_s", "p50_ms", "p99_ms", "leader_cpu_us_per_order", "follower_cpu_us_per_order")
 """The figures that a comparison with etcd reports for both systems."""
@@ -88,7 +88,7 @@ COMPARED: Final = {
 
 
 class Scenario(NamedTuple):
-    """A system and its load. `place` is the node that gets the orders; for PySyncObj (`stock`), its send setting."""
+    """A system and its load. `place` says which nodes get the orders. For PySyncObj, it is a key of STOCK_SETTINGS."""
 
     system: str
     place: str
@@ -152,10 +152,10 @@ async def measure_cluster(bench: Bench, scenarios: Sequence[Scenario], folder: P
 
 
 async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = True) -> Measurement:
-    """Measures a long run in rounds on one cluster, then its restarts. Before each round, a new cluster gets a short
-    run.
+    """Measures a long run on one cluster, in rounds, and then times that cluster's restarts.
 
-    Rates are computed over all rounds together, since a median would hide the rounds with snapshots.
+    For comparison, a short run on a new cluster precedes each round. Rates are computed over all rounds together, since
+    a median would hide the rounds with snapshots.
     """
     name, round_s = f"{LASTING} at the leader", max(bench.round_s, LONG_RUN * bench.seconds / bench.rounds)
     bench.announce(name)
@@ -202,7 +202,7 @@ async def measure_lasting(bench: Bench, folder: Path, *, has_short_runs: bool = 
 
 
 def _sizes(nodes: Sequence[Node]) -> dict[str, float]:
-    """Returns the nodes' maximum of: peak memory (without children), log plus snapshots, and history database."""
+    """Returns three sizes in MiB, each the largest among the nodes: memory, log with snapshots, history database."""
     folders = [node.log_folder for node in nodes if node.log_folder]
     of_history = [_bytes_in(folder / HISTORY_FOLDER) for folder in folders]
     others = [_bytes_in(folder) - size for folder, size in zip(folders, of_history, strict=True)]
@@ -247,7 +247,6 @@ async def _restarts(cluster: LocalCluster, times: int) -> Measurement:
 
 
 async def _first_order(cluster: LocalCluster) -> None:
-    """Returns when the cluster has accepted an order."""
     order = {"op": "new", "symbol": SYMBOL, "account": "bench", "side": "buy", "price": "1", "quantity": "1"}
     async with RaftbookClient(cluster.url(await leader_of(cluster))) as client:
         [report] = await client.submit_once([order], wait_s=DEADLINE_S)
@@ -366,7 +365,7 @@ async def _raftbook(
 ) -> AsyncIterator[Run]:
     """Runs a raftbook cluster with one symbol per scenario, and yields a function that measures a scenario.
 
-    At a fixed rate, a connection may have 20 s of orders outstanding. Observers join when a load first needs them.
+    The limit on unanswered orders allows for a stall of 20 s at a fixed rate. Observers are started on first use.
     """
     symbols = [f"BENCH{number}" for number in range(len(scenarios))]
     due = 20 * max(scenario.load.rate for scenario in scenarios) // STREAMS

@@ -119,14 +119,13 @@ class Meter:
 
 
 class Engine:
-    """Executes commands in log entries of 100. With `digests` it uses the whole state machine, else only the engine."""
+    """Executes commands, 100 per log entry. With `digests`, it runs the whole `StateMachine`, including its hashing."""
 
     def __init__(self, *, digests: bool = False) -> None:
         self._digests = digests
         self.start(INSTRUMENT)
 
     def start(self, instrument: AddInstrument) -> None:
-        """Begins with an empty exchange."""
         self.exchange = Exchange()
         self._apply = StateMachine().apply if self._digests else self.exchange.execute
         self._entries = Entries()
@@ -229,7 +228,7 @@ def measure_engine(bench: Bench) -> list[Measurement]:
 
 
 def _measure(name: str, scenario: Callable[[Engine, Bench], Chunks], bench: Bench) -> list[Measurement]:
-    """Times one scenario. For "mixed flow", `BareBook` alternates with the engine, to share the machine's noise."""
+    """Times one scenario. "mixed flow" also times `BareBook`, in turns, so that machine noise affects both alike."""
     engine = Engine(digests=name == "state machine")
     measured: dict[str, Engine | BareBook] = {name: engine}
     if name == "mixed flow":
@@ -273,7 +272,7 @@ Traded = list[tuple[Any, int, int]]
 
 
 def measure_plain_calls(bench: Bench) -> list[Measurement]:
-    """Times raftbook as a library, and optionally `matching-engine`. They alternate, to share the machine's noise."""
+    """Times raftbook as a library, and optionally the package `matching-engine`, in turns to even out machine noise."""
     flow = (command for command in OrderFlow(SEED) if isinstance(command, NewOrder | CancelOrder))
     calls = [_call_of(command) for command in islice(flow, bench.resting_orders)]
     kinds: dict[str, type[PlainCalls | MatchingEngine]] = {PLAIN_CALLS: PlainCalls}
@@ -415,7 +414,6 @@ class BareSide:
         self.best = ANY_PRICE + 1
 
     def drop(self, key: int) -> None:
-        """Removes an empty price level."""
         del self.levels[key]
         if key == self.best:
             self.best = self.levels.peekitem(0)[0] if self.levels else ANY_PRICE + 1

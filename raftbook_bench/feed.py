@@ -121,7 +121,7 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
     for polls in count():
         if last in stream[-10_000:] and all(one.position == len(stream) or one.is_closed for one in everybody):
             break
-        if polls % 250 == 0:  # Send pongs, or the node would ping idle clients, and their streams would differ.
+        if polls % 250 == 0:  # Send pongs. Otherwise the node pings some clients, and their bytes no longer match.
             for one in everybody:
                 one.transport.write(b"\x8a\x80" + bytes(4))
         await asyncio.sleep(0.02)
@@ -142,7 +142,7 @@ async def follow(address: str, subscribers: int, interval_ms: int) -> Told:
 
 
 class Subscriber(asyncio.Protocol):
-    """A subscriber that checks its bytes against the shared `stream`. The first to get new bytes appends them."""
+    """A subscriber. All must get the same bytes, so they share one `stream`: each extends it or compares with it."""
 
     def __init__(self, stream: bytearray, interval_ms: int, *, is_sampled: bool) -> None:
         self.position = 0

@@ -42,7 +42,7 @@ from raftbook_bench.kit.processes import (
 
 STEPS: Final = ("a follower copies trades", "a follower under 1,000 orders/s", "the highest rate with a follower")
 SHARE: Final = 10
-"""This benchmark copies only one in this many of the `Bench.trades` trades."""
+"""This benchmark copies `Bench.trades` / SHARE trades."""
 STEADY: Final = Load("websocket", 9, rate=1_000)
 HIGHEST: Final = Load("websocket", 9, 512)
 LEAST_ROUNDS: Final = 4
@@ -54,7 +54,7 @@ Ask = Callable[[str], list[Any]]
 
 @contextlib.contextmanager
 def _database(bench: Bench) -> Iterator[tuple[list[str], Ask]]:
-    """Yields the arguments for `history follow`, and a function that queries its database. No table means no rows."""
+    """Yields (arguments for `history follow`, a function that runs SQL on the copy). A missing table gives []."""
     connection: Any
     if bench.database is None:
         file = bench.folder / "copy.sqlite"
@@ -160,7 +160,7 @@ async def _last_trade_id(node: Node) -> int:
 async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) -> Measurement:
     """Measures the cluster's rate with the copying process running and paused, in turns, under one continuous load.
 
-    Each measurement starts a while after the signal, since the node may still be serving an earlier request.
+    After each pause or resume, it waits before measuring, since the node may still be serving an earlier request.
     """
     rounds, round_s, settle_s = max(LEAST_ROUNDS, bench.rounds), bench.round_s, bench.round_s / 2
     running_s, cycle_s = round_s + settle_s / 2, 2 * round_s + 1.6 * settle_s

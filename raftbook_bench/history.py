@@ -32,7 +32,7 @@ SEED: Final = 1
 
 
 def trades(count: int, pause_ns: int = PAUSE_NS) -> Iterator[list[bytes]]:
-    """Yields batches of records for a deposit and `count` trades. All taker orders and half the makers' get filled."""
+    """Yields batches of history records: one deposit, then `count` trades and the order events around them."""
     numbers = Random(SEED)  # noqa: S311 (repeatable numbers are wanted)
     items = [encode_plain((TRANSFERRED, 1, START_NS, TransferType.DEPOSIT, ACCOUNT, "USD", (1, 0), "r1", None, False))]
     prices = dict.fromkeys(SYMBOLS, 100_000)

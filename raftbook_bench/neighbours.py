@@ -60,7 +60,7 @@ from raftbook_bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, no
 BATCH: Final = 10_000
 """The most commands that a request may have."""
 REPEATS: Final = 500
-"""The number of commands in each request that tests commands without effect, such as rejected orders."""
+"""The number of commands per request when measuring commands that change nothing, such as rejected orders."""
 ABREAST: Final = 8
 """The number of concurrent reads and subscriptions."""
 FEW: Final = 100
@@ -68,7 +68,7 @@ FEW: Final = 100
 TIPS: Final = 100
 """The largest number of peaks that an iceberg order may have."""
 ACCOUNT_LIMIT: Final = 10_000
-"""Each account's limit on open orders, and its order allowance, as in a venue that requires API keys."""
+"""The default `max_open_orders` and `allowance` of accounts, as on an exchange that requires API keys."""
 CRASH_STOPS: Final = 5_000
 EXPIRING: Final = 200_000
 LOWEST: Final = 1_000
@@ -102,7 +102,7 @@ def held_contract(holders: int) -> Iterator[Command]:
 
 
 async def measure_neighbours(bench: Bench) -> list[Measurement]:
-    """Measures how each kind of large request delays small ones. All but the last run on one cluster."""
+    """Measures how each kind of large request delays small ones: on three nodes, and a payout also on one node."""
     async with spot_market(bench.folder / "neighbours", "ACME", _ACCOUNTS, has_fix=True) as cluster:
         venue = _Venue(bench, cluster)
         await venue.find_leader()
@@ -345,7 +345,7 @@ async def _endings(venue: _Venue) -> None:
 
 
 async def _payout(venue: _Venue, name: str) -> None:
-    """Measures a contract's payout. It loads each node's history database, so three nodes compete for two cores."""
+    """Measures a contract's payout. It keeps every node's history database busy, so the nodes compete for the CPU."""
     holders = min(venue.resting, 100_000) // 2 * 2
     await fill(f"http://{venue.address}", held_contract(holders))
 
@@ -378,7 +378,6 @@ class _Venue:
         return self.leader.address
 
     async def find_leader(self) -> int:
-        """Finds the leader, and returns its term."""
         self.nodes = await nodes_of(self._cluster)
         return int(json.loads(await ask(self.address, "GET", "/v1/node"))["term"])
 

@@ -74,7 +74,6 @@ class Clients:
                 self._is_ending = True
 
     async def wait_for(self, batches: int) -> None:
-        """Waits for `batches` more batches."""
         until = len(self.batches) + batches
         async with asyncio.timeout(2 * PATIENCE_S):
             while len(self.batches) < until:
@@ -309,7 +308,6 @@ class Recovery:
             return {node_id: status for node_id, status in (await self._cluster.statuses(client)).items() if status}
 
     def _logged(self, node_id: str, event: str) -> list[dict[str, Any]]:
-        """Returns all events of this name in the node's log file."""
         with self._cluster.log_path(node_id).open("rb") as file:
             return [json.loads(line) for line in file if f'"{event}"'.encode() in line and line.endswith(b"}\n")]
 

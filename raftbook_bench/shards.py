@@ -63,7 +63,7 @@ async def measure_shards(bench: Bench) -> list[Measurement]:
 
 
 def _figures(way: Way, result: Result) -> dict[str, float]:
-    """Returns the processor times per order. With enough processors, the busiest node limits the rate."""
+    """Returns the rate, latencies and CPU times per order. Given enough cores, the busiest node would cap the rate."""
     orders = result.commands
     cpu_us = [1e6 * process["cpu_s"] / orders for process in result.usage]
     nodes_us, leaders_us = sum(cpu_us[: 3 * way.shards]), cpu_us[: 3 * way.shards : 3]

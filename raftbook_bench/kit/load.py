@@ -156,7 +156,6 @@ class Connection(asyncio.Protocol):
         self.generator.failure = BenchmarkFailedError(f"a node closed a connection ({error or 'without an error'})")
 
     def send(self, due: Sequence[float]) -> None:
-        """Sends one request for each time in `due`."""
         sent = []
         for moment, (number, request) in zip(due, self._requests, strict=False):
             self.sent_at[number] = moment
@@ -371,7 +370,6 @@ class Grpc(Connection):
 
 
 def client_frame(message: Mapping[str, object]) -> bytes:
-    """Encodes a message as JSON in a WebSocket text frame."""
     return _client_frame(_TEXT, msgspec.json.encode(message))
 
 
@@ -421,7 +419,7 @@ def _binance_request(load: Load, number: int, symbol: str, command: NewOrder | C
 
 
 def _fix_request(number: int, symbol: str, command: NewOrder | CancelOrder | ReplaceOrder) -> bytes:
-    """Encodes a command as FIX, without the header. A cancel or replace names its order by the first ClOrdID."""
+    """Encodes a command as FIX, without the header. OrigClOrdID is always the id that the order was entered with."""
     document = as_document(command)
     fields: dict[int, Any] = {38: document.get("quantity"), 44: document.get("price")}
     fields |= {55: symbol, 60: _TRANSACT_TIME}
@@ -491,7 +489,6 @@ class Generator:
         self._result = Result()
         self._connections: list[Connection] = []
         self._from = self._until = float("inf")
-        """The start and end of the measured period."""
         self._is_ending = False
 
     async def run(self, seconds: float, warm_up_s: float) -> Result:
@@ -503,7 +500,7 @@ class Generator:
         self._from, own_cpu_s = time.perf_counter(), time.process_time()
         await self._pass(seconds)
         while not (result.commands or result.busy) and time.perf_counter() < self._from + DEADLINE_S:
-            await self._pass(0.02)  # A short run may fall into one pause of the machine.
+            await self._pass(0.02)  # No answer yet, perhaps because the machine stalled: extend the run.
         self._until = time.perf_counter()
         result.elapsed_s, result.own_cpu_s = self._until - self._from, time.process_time() - own_cpu_s
         result.usage = await self._usage_since(before)
@@ -525,7 +522,6 @@ class Generator:
         return result
 
     async def _end(self, sending: asyncio.Task[None]) -> None:
-        """Sends no more requests, and waits for the answers to all."""
         self._is_ending = True
         await sending
         await self._pass(DEADLINE_S)
@@ -580,7 +576,7 @@ class Generator:
             await asyncio.sleep(0.001)
 
     def answered(self, connection: Connection, answers: list[tuple[float, int | None]]) -> None:
-        """Records answers. A latency counts if the answer (open loop: the due time) falls in the measured period."""
+        """Records the answers that arrive in the measured period. At a fixed rate, latencies count by due time."""
         now, load, result = time.perf_counter(), self.load, self._result
         taken = [(sent_at, refused) for sent_at, refused in answers if refused is not None]
         if self._from <= now < self._until:
@@ -597,7 +593,7 @@ class Generator:
             self._result.reported_at.setdefault(log_index, time.time_ns())
 
     async def _pass(self, seconds: float) -> None:
-        """Sleeps, but raises as soon as a connection fails. While the load ends, returns once all is answered."""
+        """Sleeps, but raises as soon as a connection fails. After `_end`, returns early once no request is open."""
         until = time.perf_counter() + seconds
         while (left_s := until - time.perf_counter()) > 0:
             await asyncio.sleep(min(left_s, 0.02))

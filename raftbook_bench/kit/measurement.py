@@ -33,10 +33,11 @@ class BenchmarkFailedError(RaftbookError):
 class Bench(NamedTuple):
     """The options of one `raftbook bench` run: its sizes, the nodes' folder, and a callback for progress.
 
-    `backlog`: the commands that a stopped node misses, and the orders in a snapshot. `attack_share`: the fraction of
-    their full size at which worst-case workloads run. `largest_book`: the final size of a growing book. `trades`: the
-    size of the history database. `database`: the PostgreSQL URL to copy it to (None for SQLite). `observers`: if not 0,
-    the observers under every load. `rounds`: the rounds per side of a comparison. `days`: the aged venue's age.
+    `backlog` is how many commands a stopped node misses, and how many orders a snapshot holds.
+    `attack_share` scales the worst-case workloads (1 is full size). `largest_book` is the size that a book grows to.
+    `trades` is how many trades the history database gets. `database` is a PostgreSQL URL to copy them to, or None
+    for SQLite. `observers`, if not 0, adds that many observer nodes to every load. `rounds` is how often each system
+    in a comparison runs. `days` is the age of the exchange in age.py.
     """
 
     folder: Path
@@ -62,7 +63,7 @@ class Bench(NamedTuple):
 
     @property
     def round_s(self) -> float:
-        """The duration of one round: a share of `seconds`, with a minimum, since a short round measures a burst."""
+        """Returns `seconds` / `rounds`, but at least `shortest_round_s`: a shorter round would only measure a burst."""
         return max(self.shortest_round_s, self.seconds / self.rounds)
 
     @property
