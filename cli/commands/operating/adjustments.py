@@ -71,6 +71,8 @@ NewQuestion = Annotated[
         "question",
         without=("answers",),
         end_time="The deadline, such as 2027-05-01T00:00:00Z. Trading ends then.",
+        title="The question as traders see it, such as 'Will it rain on 1 May?'",
+        fee_account="The account that collects the fees.",
     ),
 ]
 Edited = Annotated[

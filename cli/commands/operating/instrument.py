@@ -39,6 +39,7 @@ Limits = Annotated[
         max_open_orders="How many open orders an account may have.",
         self_trade_prevention="The self-trade prevention mode for orders without their own. Default: none.",
         base_asset="The asset that is traded, such as BTC.",
+        fee_account="The account that collects the fees.",
     ),
 ]
 Fees = Annotated[
