@@ -222,15 +222,18 @@ async def test_all_orders_filters_by_the_time_of_the_last_change(alice, bob):
 
 async def test_the_update_time_of_an_account_is_that_of_its_own_last_change(alice, bob, node):
     async def is_at(answer):
+        at_once = (await alice.get("account"))["updateTime"]
         await bob.place("SELL", 1, "20")
-        return (await alice.get("account"))["updateTime"] == answer["transactTime"]
+        return at_once == (await alice.get("account"))["updateTime"] == answer["transactTime"]
 
     assert (await alice.get("account"))["updateTime"] > 0
     assert await is_at(await alice.place("BUY", 2, "9"))
     assert await is_at(await bob.place("SELL", 1, "9"))
+    older, _ = [await alice.place("BUY", 2, "8") for _ in range(2)]
+    amending = alice.ask("PUT", "order/amend/keepPriority", symbol="SPOT", orderId=older["orderId"], newQty=1)
+    assert await is_at(done(await amending))
     assert await is_at(await alice.cancel(orderId=1))
     report = (await node.post("/v1/trades/1/correction", json={"explanation": "A typo"})).json()
-    assert (await alice.get("account"))["updateTime"] == report["timestamp"] // 10**6
     assert await is_at({"transactTime": report["timestamp"] // 10**6})
 
 

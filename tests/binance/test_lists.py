@@ -312,6 +312,15 @@ async def test_order_lists_can_be_queried_by_id_and_by_the_time_of_their_last_st
     assert len(done(await alice.ask("DELETE", "orderList", symbol="SPOT", orderListId=3))["orderReports"]) == 2
 
 
+async def test_a_search_by_time_skips_earlier_lists_and_live_ones_on_every_page(alice, bob, monkeypatch):
+    monkeypatch.setattr("raftbook.serving.desk.list_pasts._AT_ONCE", 1)
+    await place(alice, "oto", workingTimeInForce="IOC")
+    await place(alice, "oto")
+    since = (await bob.place("SELL", 2, "10"))["transactTime"]
+    wanted = (await place(alice, "oto", workingTimeInForce="IOC"))["orderListId"]
+    assert fields(await alice.get("allOrderList", startTime=since, limit=1), "orderListId") == [(wanted,)]
+
+
 async def test_an_order_list_evicted_from_memory_is_still_returned_from_the_history(alice, bob, service):
     async def answers():
         asked = [("orderList", {"orderListId": 1}), ("openOrderList", {}), ("allOrderList", {})]

@@ -206,6 +206,9 @@ async def test_orig_qty_is_unchanged_when_self_trade_prevention_decrements_an_or
     await node.patch("/v1/orders/1", json={"account": "bob", "price": "10.50"})
     canceled = await bob.cancel(orderId=1)
     assert (canceled["origQty"], canceled["preventedQuantity"]) == ("8", "2")
+    remembered, closed = await bob.get("order", symbol="SPOT", orderId=1), bob.service.state.exchange.registry.closed
+    closed._forget(closed.find("bob", maker["clientOrderId"].encode()))
+    assert await bob.get("order", symbol="SPOT", orderId=1) == remembered
     first, second = await bob.get("myPreventedMatches", symbol="SPOT", orderId=1)
     match |= {"symbol": "SPOT", "makerSymbol": "SPOT", "takerOrderId": 2, "tradeGroupId": -1}
     assert first == {**match, "selfTradePreventionMode": "DECREMENT", "transactTime": taker["transactTime"]}
@@ -220,7 +223,8 @@ async def test_orig_qty_is_unchanged_when_a_decremented_and_partly_filled_order_
     deposit(service, "bob", "USD", 100)
     await bob.place("SELL", 9, "10")
     await bob.place("BUY", 2, "10", selfTradePreventionMode="DECREMENT")
-    await alice.place("BUY", 3, "10")
+    traded_at = (await alice.place("BUY", 3, "10"))["transactTime"]
+    assert (await bob.get("order", symbol="SPOT", orderId=1))["updateTime"] == traded_at
     await bob.place("BUY", 1, "10", selfTradePreventionMode="EXPIRE_MAKER")
     order = await bob.get("order", symbol="SPOT", orderId=1)
     assert (order["origQty"], order["executedQty"], order["preventedQuantity"]) == ("9", "3", "6")

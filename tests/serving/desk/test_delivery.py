@@ -35,13 +35,13 @@ class Market:
         """Enters the orders in one log entry."""
         self.node.execute(*(limit(account, f"o{self.node.taken}-{at}", Side.BUY, 100, 1) for at in range(count)))
 
-    def subscribe(self, channel, after=None, client=""):
+    def subscribe(self, channel, after=None, client="", interval_s=0.0):
         """Returns the subscription, and the list that collects its messages."""
         heard = []
         socket = SimpleNamespace(buffered_bytes=0, write_frames=lambda frames: heard.extend(messages_in(frames)))
         socket.write_pieces = lambda pieces: socket.write_frames(b"".join(pieces))
         outlet = Outlet(socket, 1 << 20)
-        return self.delivery.subscribe(client, outlet, channel, Encoding.JSON, after, 0.0, pytest.fail), heard
+        return self.delivery.subscribe(client, outlet, channel, Encoding.JSON, after, interval_s, pytest.fail), heard
 
     async def deliver(self):
         self.delivery.changed()
@@ -78,7 +78,7 @@ async def test_a_subscriber_far_behind_the_kept_updates_gets_a_snapshot(monkeypa
 
 
 async def test_starting_again_sends_a_snapshot_to_members_and_to_those_that_wait_for_one(market):
-    _, member = market.subscribe(L3)
+    _, member = market.subscribe(MarketChannel("book", "ACME"))
     market.buy(MANY)
     _, waiting = market.subscribe(L3)
     market.delivery.start_again()
@@ -109,6 +109,53 @@ async def test_a_delivery_continues_if_a_subscriber_that_is_ahead_leaves_meanwhi
     market.delivery.unsubscribe(leaving)
     await asyncio.sleep(0.001)
     assert types(heard) == ["snapshot", "update"]
+
+
+async def test_a_long_interval_does_not_delay_a_subscriber_with_a_short_one(market):
+    (_, quick), (_, slow) = (market.subscribe(L3, 1, interval_s=interval_s) for interval_s in (0.1, 10.0))
+    for _ in range(2):
+        market.buy()
+        await market.deliver()
+    await asyncio.sleep(0.2)
+    assert (len(quick), len(slow)) == (2, 1)
+
+
+async def test_a_slow_delivery_is_followed_by_a_pause(market, monkeypatch):
+    def write_slowly(frames):
+        write(frames)
+        asyncio.get_running_loop()._selector.now += delivery.SLICE_S
+
+    monkeypatch.setattr(delivery, "SLICE_S", 1.0)
+    await asyncio.sleep(10)
+    subscription, heard = market.subscribe(L3, after=1)
+    write, subscription.outlet.socket.write_frames = subscription.outlet.socket.write_frames, write_slowly
+    for _ in range(2):
+        market.buy()
+        await market.deliver()
+    assert len(heard) == 1
+    await asyncio.sleep(delivery.REST * delivery.SLICE_S)
+    assert len(heard) == 2
+
+
+async def test_an_account_feed_far_behind_catches_up_without_a_gap(market, monkeypatch):
+    monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
+    first = market.node.feed.index
+    for _ in range(3):
+        market.buy()
+    _, heard = market.subscribe(AccountOrders("alice"), after=first)
+    await market.deliver()
+    assert [message["sequence"] - first for message in heard] == [1, 2, 3]
+
+
+async def test_news_during_a_delivery_is_sent_after_it(market):
+    errors = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: errors.append(context))
+    *_, (_, heard) = (market.subscribe(AccountOrders(name)) for name in ("bob", "carol", "dave", "alice"))
+    for _ in range(2):
+        market.buy()
+        market.delivery.changed()
+    await asyncio.sleep(0.001)
+    assert (types(heard), errors) == (["snapshot", "update", "update"], [])
 
 
 class Deferring:
@@ -154,3 +201,6 @@ async def test_empty_tape_updates_are_not_delayed_for_a_hurried_client_or_if_the
             market.node.execute(CancelAfter("carol", 60))
         await market.deliver()
         assert [market.node.feed.index - tape.position for tape in tapes] == lags
+    market.buy(account="carol")
+    await market.deliver()
+    assert [tape.position for tape in tapes] == [market.node.feed.index] * 2, "an update with entries is never delayed"

@@ -176,12 +176,13 @@ async def test_skipped_stamped_commands_do_not_appear_in_the_orders_feed(venue, 
         assert [event["client_order_id"] for event in (await stream.hear())["events"]] == ["a2"]
 
 
-async def test_polling_a_resent_command_returns_the_first_report_but_only_to_the_same_key(venue, alice, bob):
+async def test_polling_a_resent_command_returns_the_first_report_but_not_to_another_trader(venue, alice, bob, admin):
     batch = [INVALID, new(), FORBIDDEN, {"op": "cancel_all", "account": "alice"}]
     first = (await post(alice, batch, stamp())).json()
     assert [report["status"] for report in first] == ["rejected", "accepted"] * 2
     pending = (await post(alice, batch, stamp(), wait="pending")).json()
-    assert (await alice.get(pending[0]["next"], params={"count": 4, "wait_s": 30})).json() == first
+    for client in (alice, admin):
+        assert (await client.get(pending[0]["next"], params={"count": 4, "wait_s": 30})).json() == first
     for report in pending:
         assert_refused(await bob.get(report["next"]), 404, "not_held")
     (early,) = (await post(alice, [new()], stamp(9, 8), wait="pending")).json()

@@ -101,8 +101,6 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
         (linked("f", "oto", stop("buy", "60"), stop("sell", "61")), "the entry's price 60.00"),
         (linked("g", "otoco", stop("buy", trailing_percent="50"), *swapped), "whether the prices are swapped"),
         (linked("h", "oco", limit("sell", "40"), stop("sell", "5")), None),
-        (linked("n", "oco", limit("buy", "4"), stop("buy", "90")), None),
-        (replace("n-1", price="3"), None),
         # The entry trades at once, below its limit. Afterwards a stop may follow the market.
         (new("others", limit("sell", "30", quantity="2")), None),
         (linked("i", "otoco", limit("buy", "35"), limit("sell", "34"), stop("sell", "10")), None),
@@ -120,6 +118,7 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
     await send(http, CONTRACTS[1])
     orders = [{**order, "quantity": "5"} for order in (limit("buy", "20"), limit("sell", "22"), stop("sell", "19"))]
     await check(http, "accepted", [(linked("a", "otoco", *orders, account="alice"), None)])
+    await check(http, "accepted", [(linked("c", "oto", limit("buy", "2"), limit("buy", "1"), account="alice"), None)])
     untyped, by_amount = {"side": "sell", "stop_price": "19"}, {"quantity": None, "order_type": "market"}
     cases = [
         (
@@ -130,12 +129,13 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
         (new("rich", {"side": "sell", "spend": "5", **by_amount}), "use proceeds"),
         (new("rich", {"side": "buy", "proceeds": "5", **by_amount}), "use spend"),
         (new("rich", {"side": "buy"}), None),
-        (new("rich", {"side": "buy", "spend": "5", "quantity": None}), None),
+        (new("rich", {"symbol": "RAIN", "side": "buy"}), None),
         (new("rich", stop("sell", "19", order_type="stop_limit")), None),
         (new("rich", {"symbol": "RAIN", "side": "buy", "spend": "5", **by_amount}), "a contract does not take"),
         (replace("a-1", "alice", stop_price="19"), None),
         (replace("a-1", "alice", quantity="3"), "lower the quantity of a-2 first"),
         (replace("a-1", "alice", quantity="500"), None),
+        (replace("c-1", "alice", quantity="5000"), None),
         (replace("a-2", "alice", quantity="6"), None),
     ]
     await check(http, "rejected", cases)

@@ -64,6 +64,11 @@ async def test_an_account_stays_known_after_its_money_has_left(http):
     assert [report.get("warning") for report in reports] == [None, None]
 
 
+async def test_an_account_that_has_only_credit_is_known(http):
+    await send(http, {"op": "set_credit", "account": "dave", "asset": "USD", "credit_limit": "5"})
+    assert "warning" not in (await http.get("/v1/accounts/dave")).json()
+
+
 async def test_a_rejection_has_a_warning_if_a_mistyped_account_could_explain_it(http):
     reports = await send(
         http,

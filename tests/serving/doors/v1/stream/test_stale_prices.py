@@ -50,10 +50,14 @@ async def test_subscribers_get_a_stale_notice_and_are_then_sent_to_another_node(
 
 
 async def test_a_connection_without_subscriptions_stays_open_at_a_stale_node(market, client):
+    for op in ("subscribe", "unsubscribe"):
+        await client.ask(op, **BOOK)
     async with open_stream(market.url) as subscriber:
         await subscriber.ask("subscribe", **BOOK)
         market.service.stale_since = SINCE
         await subscriber.closing()
+    await asyncio.sleep(2 * staleness.SPREAD_S)
+    assert await client.hear() == STALE
     answer = await client.ask("new", **order("a1"), request_id=1)
     assert answer["report"]["status"] == "accepted"
 
@@ -74,6 +78,7 @@ async def test_outstanding_answers_are_sent_before_a_stale_node_closes_the_strea
 
 
 async def test_subscribing_at_a_stale_node_gives_a_stale_notice_a_snapshot_and_then_a_disconnect(market):
+    await asyncio.sleep(staleness.LONGEST_STAY_S)
     market.service.stale_since = SINCE
     async with open_stream(market.url) as client:
         assert await client.ask("subscribe", **BOOK) == STALE

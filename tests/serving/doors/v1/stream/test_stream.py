@@ -8,10 +8,12 @@ import pytest
 
 from raftbook.formats.json import command_from_fields
 from raftbook.serving.desk.feeds import delivery
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.server.formats import slices
 from tests.support.feed_watchers import BookWatcher
-from tests.support.memory_node import FOUNDED_AT
+from tests.support.memory_node import FOUNDED_AT, MemoryNode
 from tests.support.sample_orders import ACME, order, sell
+from tests.support.server import serve
 from tests.support.stream_client import open_stream
 from tests.support.stream_market import open_stream_market
 
@@ -210,6 +212,11 @@ async def test_subscribers_get_a_new_snapshot_when_the_node_restores_a_snapshot(
     assert (await client.hear())["sequence"] == 4
 
 
+async def test_the_tape_is_refused_as_not_enabled_below_its_feature_level():
+    async with serve(NodeApp(MemoryNode(is_upgraded=False))) as url, open_stream(url) as client:
+        assert (await client.ask("subscribe", channel="tape"))["code"] == "feature_not_enabled"
+
+
 async def test_subscribing_again_replaces_the_earlier_subscription(market, client):
     await client.ask("subscribe", **SUBSCRIPTION)
     await client.ask("subscribe", **SUBSCRIPTION, encoding="cbor")
@@ -217,6 +224,15 @@ async def test_subscribing_again_replaces_the_earlier_subscription(market, clien
     await client.hear()
     assert (await client.ask("ping"))["type"] == "pong"
     assert client.encodings == ["json", "cbor", "cbor", "json"]
+
+
+async def test_each_subscriber_gets_the_same_update_in_its_own_encoding(market, client):
+    async with open_stream(market.url) as other:
+        await client.ask("subscribe", **SUBSCRIPTION)
+        await other.ask("subscribe", **SUBSCRIPTION, encoding="cbor")
+        await market.enter(order("b1"))
+        assert await client.hear() == await other.hear()
+        assert (client.encodings, other.encodings) == (["json"] * 2, ["cbor"] * 2)
 
 
 async def test_the_answer_to_unsubscribe_has_the_last_sequence(market, client):
