@@ -288,7 +288,7 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
 
 
 def _give_money(exchange: Exchange, view: MarketView) -> None:
-    """Gives the accounts their money, positions, fees and status. Orders of others in the book need no money."""
+    """Sets the balances, positions, fees and status of the user's accounts. Other traders' orders stay unfunded."""
     for balance in view.balances:
         decimals = exchange.assets[balance["asset"]].decimals
         own = exchange.registry.account(balance["account"]).balance(balance["asset"])

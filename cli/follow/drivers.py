@@ -324,7 +324,7 @@ class Postgres:
                 copy.write_row(row)
 
     def columns_of(self, table: str) -> list[str]:
-        """Returns the table's columns. With the schema named, missing rights raise an error instead of giving []."""
+        """Returns the table's columns. The query names the schema, so that missing rights raise an error."""
         sql = (
             "SELECT attname FROM pg_attribute WHERE attrelid = to_regclass(quote_ident(?) || '.' || ?) "
             "AND attnum > 0 AND NOT attisdropped"

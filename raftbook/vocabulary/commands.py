@@ -117,7 +117,7 @@ _MARKET_PROTECTION: Final = Amount(
     "How far from the best price a market order may trade, in percent.", "2.5", unit="percent as a decimal number"
 )
 _TRIGGER: Final = Added(
-    4, "Whether trades above or below the stop price trigger it. Default: above for a buy, below for a sell."
+    4, "Trigger the stop at or above, or at or below, its stop price. Default: above for a buy, below for a sell."
 )
 _TRAILING_PERCENT: Final = Amount(
     "Makes a trailing stop, triggered when the price reverses by this percentage (0.01 to 99.99).",

@@ -235,7 +235,7 @@ def dividend(
     *,
     fields: Dividend,
     reference: str = options.text(
-        "--reference", "REFERENCE", "Your id for the dividend, such as 2027-q1. Each id pays once.", default=...
+        "--reference", "REFERENCE", "Your id, such as 2027-q1. Each id pays once per asset.", default=...
     ),
     dry_run: DryRun = False,
     yes: Yes = False,

@@ -284,7 +284,7 @@ def schedule(
     end_time: int | None = options.text(
         "--end-time",
         "TIME",
-        "End the instruments at this time, such as 2027-05-01T00:00:00Z. The rest of the schedule stays.",
+        "End trading for good at this time, such as 2027-05-01T00:00:00Z. Without --file, nothing else changes.",
         parser=options.moment,
     ),
     remove: bool = options.flag("--remove", "Remove the schedule and its end time. The trading status stays."),

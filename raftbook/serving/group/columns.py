@@ -326,7 +326,7 @@ class Columns:
         return [] if field in self._closed else [place for place in found if self._tells(place)]
 
     def _take_better_names(self) -> None:
-        """Uses a form's "Your name?" column if it has more values than `Name`, which is filled only on login."""
+        """Prefers a survey's "Your name?" column if it is fuller than `Name`, which only signed-in people have."""
         asked = {field: found for field in _OF_NAMES if (found := self._asked_for(field))}
         lines = self._lines(place for found in asked.values() for place in found)
         if self._closed.isdisjoint(_OF_NAMES) and len(lines) > len(self._lines(map(self.places.get, _OF_NAMES))):

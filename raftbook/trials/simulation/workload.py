@@ -74,7 +74,7 @@ LOWEST_MIDDLE_TICKS: Final = 1_000
 
 MONEY: Final = "USD"
 MONEY_DECIMALS: Final = 4
-"""The decimals of money. With only two more than prices have, fees must be rounded, which tests the rounding."""
+"""USD has only two more decimals than prices, so fees must be rounded. This tests the rounding."""
 FIRST_DEPOSIT_ORDERS: Final = 10
 """An account's initial deposits pay for about this many orders, so some orders are refused for lack of funds."""
 

@@ -162,7 +162,7 @@ def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) ->
 def within_reach(
     records: NaiveRecords, order: NaiveOrder, is_enough: Callable[[list[NaiveOrder]], bool]
 ) -> tuple[list[NaiveOrder], Reason]:
-    """Returns (makers, reason): the resting orders that a market order would meet, and why the scan stopped."""
+    """Returns the resting orders that a market order would meet, and the reason to give if they are too few."""
     book = records.book_of(order)
     found: list[NaiveOrder] = []
     makers = book.makers_for(order)

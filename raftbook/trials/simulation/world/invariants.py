@@ -8,13 +8,13 @@ Together they ensure that an order reported as accepted is final, wherever and h
   No node acknowledges an entry before its disk has synced it, or an entry that its leader does not have.
   A node that has lost its disk does not vote until it has its committed entries again.
 - **No missed wake-up**: a node that could commit, apply or write something has a step scheduled.
-  Each step flushes the transport. A leader does so before its event loop waits for the disk.
+  Each step flushes the transport. A leader flushes it before its event loop waits for the disk.
 - **One log**: all nodes and processes apply the same entry at each index, in order.
 - **Exactly once**: a submitted command is executed at one index, with the bytes that the node received.
-- **Real time**: no command is in the log before a node received it. So one sent after an answer has a higher index.
-- **One state**: two nodes that have applied the same index have the same digest chain.
+- **Real time**: a command is logged only after a node received it, so it follows all commands answered earlier.
+- **One state**: two nodes that have applied the same index have the same running hash (`chain_digest`).
 - **Money**: on each node and after every entry, the balances and the collateral of an asset add up to its deposits
-  minus its withdrawals. No free balance is negative. The funds held for open orders cover those orders.
+  minus its withdrawals. Only a recorded debt makes a free balance negative. Held funds cover the open orders.
 - **A minority of wrong clocks** never moves log time ahead.
 
 raft_rules.py checks each vote, append, truncation and commit. These rules of Raft are checked here:

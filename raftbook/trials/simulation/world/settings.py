@@ -49,7 +49,7 @@ class ClusterSettings(NamedTuple):
     earlier_level: int = 1
     """The newest feature level that the earlier release knows."""
     closed_orders_kept: int = CLOSED_ORDERS_KEPT
-    """The number of closed orders kept. The limits on the reports of FIX sessions are multiples of it."""
+    """How many closed orders the engine keeps. Its caps on stored FIX reports are multiples of this number."""
     clock_drift: float = 0.0
     """Monotonic clocks run too fast or too slow by up to this share."""
     reports_kept: int = 50_000
