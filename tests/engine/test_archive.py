@@ -9,6 +9,7 @@ import pytest
 
 from raftbook.engine import CorrectTrade, Entry, Exchange, Reason, Run, Side, with_trade
 from raftbook.engine.archive import ARCHIVED_PER_ENTRY
+from raftbook.engine.disposal import Disposal
 from raftbook.engine.state.order_book import OrderBook
 from raftbook.queries.accounts import fees_of
 from raftbook.queries.markets import kept_trades, outlook_of, recent_trades, ticker_of
@@ -17,6 +18,7 @@ from raftbook.records.feed import Feed
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.types import DAY_NS, PAYOUTS_PER_ENTRY
 from tests.engine.script_commands import parse_command
+from tests.engine.scripting import Session
 
 UNITS = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 quote=USD"
 MONTH = 30 * DAY_NS
@@ -187,6 +189,16 @@ def test_a_trade_bust_updates_the_valuation_price_of_an_archived_book():
     assert packed.exchange.balances() == kept.exchange.balances()
 
 
+def test_ended_markets_of_one_base_asset_set_a_price_in_each_quote_asset():
+    session, terms = Session(), "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1 base=GOLD"
+    session.run(["level 7", "asset GOLD decimals=0", "ann deposits 2 GOLD ref=gold"])
+    for quote in ("USD", "EUR"):
+        session.run([f"asset {quote} decimals=0", f"ben deposits 5 {quote} ref={quote}"])
+        orders = [f"{who} 1 {quote} @ 5 id={quote}" for who in ("ann sell", "ben buy")]
+        session.run([f"instrument {quote} {terms} quote={quote}", *orders, f"status {quote} ended"])
+    assert [Prices(session, quote, median_price).markets["GOLD"] for quote in ("USD", "EUR")] == ["USD", "EUR"]
+
+
 def test_archived_books_are_freed_without_the_garbage_collector():
     gc.freeze()
     gc.disable()
@@ -200,6 +212,12 @@ def test_archived_books_are_freed_without_the_garbage_collector():
         assert gc.collect() == 0
     finally:
         gc.enable()
+
+
+def test_a_discarded_exchange_is_freed_in_steps_of_the_given_size():
+    disposal = Disposal(venue())
+    assert disposal.free(1)
+    assert not disposal.free(1_000)
 
 
 @pytest.mark.parametrize(

@@ -96,6 +96,11 @@ def test_auction_prices_match_the_examples_in_the_xetra_market_model(bids, asks,
         assert auction(bids, asks, last_price).indication("A")[:2] == (price, quantity)
 
 
+@pytest.mark.parametrize(("bid", "ask", "last_price", "price"), [(5, 1, 5, 11), (1, 5, 15, 10)])
+def test_of_two_neighbouring_prices_the_one_with_the_smaller_imbalance_wins(bid, ask, last_price, price):
+    assert auction([(1, 12), (bid, 10)], [(1, 9), (ask, 11)], last_price).indication("A")[:3] == (price, 1, 1)
+
+
 def test_the_earlier_of_two_orders_at_the_auction_price_is_filled_first():
     exchange = auction([(300, 200), (300, 200)], [(400, 200)])
     exchange.submit(Uncross("A", TradingStatus.TRADING))

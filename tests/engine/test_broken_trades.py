@@ -16,6 +16,12 @@ from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
 from tests.tape.venue import ACME
 
+CONTRACT = (
+    "asset USD decimals=0",
+    f"{ACME} quote=USD floor=-5 cap=5",
+    *(f"{name} deposits 99 USD ref=r" for name in ("ann", "bob", "cat")),
+)
+
 
 def correction(exchange, trades, place):
     """With the terms that a node adds."""
@@ -28,9 +34,9 @@ def trade_at(price, name):
     return [parse_command(f"{who} 1 ACME @ {price} id={name}") for who in ("ann sell", "bob buy")]
 
 
-def traded(prices, level=7):
+def traded(prices, level=7, setup=(ACME,)):
     exchange = Exchange(feature_level=level)
-    exchange.submit(parse_command(ACME))
+    assert all(exchange.submit(parse_command(line)).accepted for line in setup)
     orders = [order for name, price in enumerate(prices) for order in trade_at(price, name)]
     return exchange, [trade for order in orders for trade in exchange.submit(order).trades]
 
@@ -98,9 +104,18 @@ def test_a_bust_resets_the_last_price_to_that_of_the_latest_remaining_trade(leve
 
 
 @pytest.mark.parametrize(
-    "odd", [{"previous_trade_id": 2}, {"latest_trade_id": 3}, {"latest_price": None}, {"previous_price": Number(0, 0)}]
+    "odd",
+    [
+        {"previous_trade_id": 2},
+        {"latest_trade_id": 3},
+        {"latest_trade_id": None},
+        {"previous_trade_id": None},
+        {"latest_price": None},
+        {"previous_price": Number(0, 0)},
+        {"taker_side": None},
+    ],
 )
-def test_a_bust_with_an_invalid_reference_to_another_trade_is_rejected(odd):
+def test_a_bust_with_invalid_terms_of_its_trade_or_of_another_trade_is_rejected(odd):
     exchange, trades = traded([5, 6])
     assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE
 
@@ -113,3 +128,27 @@ def test_a_trailing_stop_recalculated_after_a_bust_ignores_intermediate_sweep_pr
     assert exchange.trigger_price(3) == 99
     exchange.submit(correction(exchange, trades, 3))
     assert exchange.trigger_price(3) == 90
+
+
+def test_a_bust_in_a_contract_names_the_other_trades_at_their_signed_prices():
+    exchange, trades = traded([-2, 1, 3], setup=CONTRACT)
+    command = correction(exchange, trades, 1)
+    assert (command.previous_price, command.latest_price) == (Number(-2, 0), Number(3, 0))
+    assert exchange.submit(command).accepted
+
+
+def test_a_bust_in_a_contract_is_rejected_if_it_names_an_account_that_has_only_orders():
+    exchange, trades = traded([1], setup=(*CONTRACT, "cat buy 1 ACME @ -4 id=c"))
+    assert exchange.submit(correction(exchange, trades, 0)._replace(maker_account="cat")).reason is Reason.UNKNOWN_TRADE
+
+
+def test_a_bust_that_moves_only_some_trailing_stops_gives_the_same_state_after_a_restore():
+    exchange, trades = traded([100])
+    stays, moves = (parse_command(f"cat sell 1 ACME trailing_percent=50 id={name}") for name in "ab")
+    orders = (stays, *trade_at(90, "low"), moves, *trade_at(100, "wrong"), *trade_at(96, "last"))
+    trades += [trade for order in orders for trade in exchange.submit(order).trades]
+    restored = Exchange.from_snapshot(exchange.to_snapshot())
+    for one in (exchange, restored):
+        one.submit(correction(one, trades, 2))
+        assert [one.trigger_price(order.order_id) for order in one.orders("cat")] == [50, 48]
+    assert restored.to_snapshot() == exchange.to_snapshot()

@@ -175,6 +175,7 @@ def test_the_scripts_cover_time_driven_events():
     assert {kind.label for kind in reached} == {
         "order_canceled",
         "order_triggered",
+        "order_activated",
         "indicative_changed",
         "account_changed",
         "session_forgotten",

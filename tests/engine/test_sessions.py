@@ -182,14 +182,22 @@ def test_a_full_report_pool_evicts_from_the_session_with_the_largest_backlog():
     assert crowd.counts() == [10, 161, 10, 21]
 
 
-def test_old_delivered_reports_are_evicted_first():
+def test_a_snapshot_with_full_pools_of_unsent_and_waiting_reports_is_restored():
+    waiting = ["logon alice seen=0", *["1.1 in=2 refusal x"] * 400, "1.1 logoff"]
+    unsent = ["logon bob seen=0", *["2.1 in=2 refusal x"] * 800]
+    exchange = exchange_after(*waiting, *unsent, feature_level=5, closed_orders_kept=4)
+    assert Exchange.from_snapshot(exchange.to_snapshot()).sessions.report_count == 1_200
+
+
+@pytest.mark.parametrize(("age_s", "counts"), [(600, [4, 1, 1, *[4] * 21, 11]), (599, [*[4] * 24, 5])])
+def test_delivered_reports_are_evicted_first_once_they_are_ten_minutes_old(age_s, counts):
     crowd = Crowd(25)
     for session_id in range(1, 26):
         crowd.report(session_id, 4, sends=True)
     crowd.apply("1.1 logoff")
-    crowd.time += 600 * 10**9
+    crowd.time += age_s * 10**9
     crowd.report(25, 20, sends=True)
-    assert crowd.counts() == [4, 1, 1, *[4] * 21, 11], "the last one was not sent yet when it came"
+    assert crowd.counts() == counts, "the last one was not sent yet when it came"
 
 
 def test_a_session_assigns_sequence_numbers_to_its_reports_in_bounded_batches():
@@ -221,7 +229,8 @@ def test_a_logon_evicts_only_an_unused_session():
     crowd.apply("2.1 in=2 mark reports out=1")
     crowd.report(4, 1, sends=True)
     crowd.report(5, 1, sends=True)  # Its connection breaks, so this report may not have arrived.
-    crowd.apply(*(f"{number}.1 logoff orderly" for number in (1, 2, 3, 4, 21)), "5.1 logoff")
+    crowd.report(7, 1, sends=True)
+    crowd.apply(*(f"{number}.1 logoff orderly" for number in (1, 2, 3, 4, 7, 21)), "5.1 logoff")
 
     def gone_for(logon: str) -> set[int]:
         before = {*crowd.both.exchange.sessions.by_id}
@@ -231,7 +240,8 @@ def test_a_logon_evicts_only_an_unused_session():
     assert gone_for("logon alice@a seen=0 drop_copy") == set()
     assert (gone_for("logon alice@a seen=0"), gone_for("logon alice@b seen=0")) == ({3}, set())
     crowd.time += 600 * 10**9
-    assert (gone_for("logon alice@b seen=0"), gone_for("logon alice@c seen=0")) == ({4}, set())
+    crowd.apply("6.1 logoff")
+    assert [gone_for(f"logon alice@{suffix} seen=0") for suffix in "bcde"] == [{6}, {7}, {4}, set()]
 
 
 def test_expiring_sessions_with_many_reports_is_spread_over_several_log_entries():
@@ -244,6 +254,14 @@ def test_expiring_sessions_with_many_reports_is_spread_over_several_log_entries(
         crowd.apply()
         assert crowd.counts() == left
         crowd.both.assert_equal_state()
+
+
+def test_idle_sessions_with_many_reports_expire_in_one_log_entry_below_feature_level_5():
+    lines = [f"logon a{one} seen=0" for one in range(1, 13)] + [f"{one}.1 in=2 refusal x" for one in range(1, 13)]
+    exchange = exchange_after(*lines, *(f"{one}.1 logoff" for one in range(1, 13)), closed_orders_kept=1)
+    assert exchange.sessions.report_count == 12
+    apply(exchange, time=8 * DAY_NS)
+    assert not exchange.sessions.by_id
 
 
 def test_the_id_of_a_mass_cancel_never_collides_with_a_client_order_id():

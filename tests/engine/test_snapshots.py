@@ -194,6 +194,7 @@ class TestSnapshot:
             ("rain[2] = 11", "at one of its prices"),
             ("rain[2] = None", "are empty, or do not fit it"),
             ("snapshot[7][0][0][Instrument._fields.index('cap_price')] = -50", "is no valid contract"),
+            ("del snapshot[7][0][0][Instrument._fields.index('cap_price') :]", "is no valid contract"),
             ("snapshot[0] -= 1", "feature level"),
         ],
     )
@@ -392,3 +393,7 @@ def go_on(exchange):
         index += 1
         exchange.apply(index, entry)
         exchange.check()
+
+
+def test_a_snapshot_without_keys_keeps_its_limit_of_keys():
+    assert Exchange.from_snapshot(Exchange(most_keys=3).to_snapshot()).api_keys.most_keys == 3
