@@ -98,6 +98,13 @@ def test_the_cluster_id_is_stored_in_the_log_in_snapshots_and_in_each_data_folde
             assert StorageFolder(node.disk, CLUSTER_NAME, node.node_id, 1).binding.cluster_id == cluster_id
 
 
+def test_the_first_leader_is_ready_only_once_the_cluster_has_its_id():
+    with make_cluster() as cluster:
+        leader = cluster.wait_for_leader()
+        cluster.wait(lambda: leader.member.is_ready)
+        assert leader.state.cluster_id is not None
+
+
 def test_an_uncommitted_cluster_id_is_discarded_after_a_leader_change():
     with make_cluster() as cluster:
         first = cluster.wait_for_leader()
@@ -175,6 +182,18 @@ def test_a_node_accepts_gossiped_commands_only_from_a_peer_that_knows_the_cluste
         assert len(node.member.intake) == 1
 
 
+def test_a_node_passes_on_no_commands_until_it_has_a_log():
+    with make_cluster(has_id=False) as cluster:
+        leader = cluster.settle()
+        node = cluster.others(leader)[0]
+        cluster.network.message_filter = lambda _, to, message: to != node.machine or type(message) is not AppendEntries
+        empty(node)
+        node.run(lambda: node.submit([encode_command(Tick())]))
+        cluster.run_for(2.0)
+        assert leader.node_id in node.member.heard
+        assert node.member.origin not in leader.state.exchange.watermarks
+
+
 def test_an_observer_stops_if_the_only_voter_leads_with_another_log_and_no_cluster_id():
     with make_cluster(1) as cluster:
         node = cluster.add_node()
@@ -185,14 +204,18 @@ def test_an_observer_stops_if_the_only_voter_leads_with_another_log_and_no_clust
             node.member.received("n1", first_append)
 
 
-def test_a_node_with_a_cluster_id_rejects_a_leader_without_one():
+@pytest.mark.parametrize("has_same_id", [False, True])
+def test_a_leader_with_another_log_is_rejected_unless_it_has_the_same_cluster_id_which_stops_the_node(has_same_id):
     with make_cluster() as cluster:
         trade(cluster, 1)
         leader = cluster.wait_for_leader()
         node, peer = cluster.others(leader)
-        node.member.received(peer.node_id, ClusterNotice())
+        node.member.received(peer.node_id, peer.member.identity.notice if has_same_id else ClusterNotice())
         first_append = AppendEntries(node.raft.term + 1, 0, 0, 0, ((node.raft.term + 1, b"\x01"),))
-        with pytest.raises(ProtocolError, match="leads another cluster of this name"):
+        error, words = (
+            (LogConflictError, "differs") if has_same_id else (ProtocolError, "leads another cluster of this name")
+        )
+        with pytest.raises(error, match=words):
             node.member.received(peer.node_id, first_append)
 
 
@@ -241,7 +264,9 @@ def test_two_wiped_nodes_do_not_overwrite_the_state_of_the_surviving_node(has_id
 def test_wiped_nodes_that_reach_a_surviving_member_do_not_bootstrap_a_new_cluster(has_id):
     with make_cluster(has_id=has_id) as cluster:
         trade(cluster, 3)
-        empty(*cluster.running[1:])
+        survivor, *others = cluster.running
+        empty(*others)
+        survivor.restart()  # So it cannot remind them of what they once had.
         cluster.run_for(10.0)
         assert [node.status.role for node in cluster.running] == ["follower", "learner", "learner"]
 
@@ -250,12 +275,27 @@ def test_a_configured_cluster_id_prevents_starting_as_a_different_cluster():
     with make_cluster(1) as cluster:
         trade(cluster, 1)
         (node,) = cluster.running
+        cluster.settings = cluster.settings._replace(cluster_id=node.state.cluster_id)
+        node.restart()
+        assert node.is_running
         cluster.settings = cluster.settings._replace(cluster_id=A)
         node.restart()
         assert isinstance(node.failure, DataFolderError)
         empty(node)
         cluster.run_for(10.0)
         assert (node.status.role, node.status.last_index) == ("learner", 0)
+
+
+def test_a_node_names_its_configured_cluster_id_only_while_it_has_neither_a_log_nor_an_id():
+    with make_cluster(1, has_id=False) as cluster:
+        node = cluster.settle()
+        cluster.settings = cluster.settings._replace(cluster_id=A)
+        node.restart()
+        assert node.member.identity.notice.binding is None
+        empty(node)
+        assert node.member.identity.notice.binding.cluster_id == A
+        node._folder.bind(Binding(B, 7, is_recovered=True, earlier_ids=(A,)))
+        assert node.member.identity.notice.binding.cluster_id == B
 
 
 def test_wiped_nodes_can_rejoin_after_disaster_recovery_changes_the_cluster_id():
@@ -304,6 +344,17 @@ def test_a_node_installing_a_snapshot_does_not_adopt_a_foreign_cluster_id():
         cluster.run_for(0.5)
         assert emptied.raft.installation is not None
         assert ids_of([emptied]) == {None} != ids_of([recovered])
+
+
+def test_a_wiped_node_takes_the_cluster_id_of_the_leader_with_the_first_part_of_a_snapshot():
+    with make_cluster() as cluster:
+        trade(cluster, 1)
+        leader = cluster.settle()
+        node = cluster.others(leader)[0]
+        empty(node)
+        node.member.received(leader.node_id, leader.member.identity.notice)
+        node.member.received(leader.node_id, SnapshotChunk(leader.raft.term, 4, 1, 100, bytes(32), 0, b"part"))
+        assert ids_of([node]) == ids_of([leader])
 
 
 def test_a_new_leader_sends_no_snapshot_to_an_up_to_date_follower():

@@ -201,6 +201,7 @@ def test_an_expiry_is_logged_once_even_if_the_disk_stalls(make_node):
     node.is_disk_stalled = True
     node.pass_time(20.0)
     assert node.last_index == index + 1
+    assert node.member.due_at > Alone.now_s, "it sleeps meanwhile"
     node.is_disk_stalled = False
     node.pass_time(1.0)
     assert node.last_index == index + 1

@@ -124,5 +124,5 @@ def test_an_observers_disk_space_does_not_affect_the_majority(space):
     observer.told("n1", storage_full=True, is_voter=True)
     observer.check(VOTERS, VOTERS, is_voter=False)
     observer.told("n2", storage_full=True, is_voter=True)
-    with pytest.raises(StorageFullError, match="left on n1 and n2"):
+    with pytest.raises(StorageFullError, match="left on n1 and n2,"):
         observer.check(VOTERS, VOTERS, is_voter=False)

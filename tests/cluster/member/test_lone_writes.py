@@ -62,6 +62,15 @@ def test_a_large_batch_is_written_by_the_writer_thread():
         assert order(cluster, warmed_up(cluster), bytes(SMALL_BATCH_BYTES)) == set()
 
 
+def test_a_batch_that_begins_a_segment_is_written_by_the_writer_thread():
+    with make_cluster(segment_size_bytes=10_000) as cluster:
+        leader = warmed_up(cluster)
+        order(cluster, leader, bytes(10_000))
+        assert not leader._folder.wal.next_batch_is_simple
+        leader._folder.wal.record_voter(voter=True)
+        assert leader.member.lone_writes.take_batch() is None
+
+
 @pytest.mark.sweep
 @pytest.mark.parametrize(("members", "down", "on_loop"), [(1, 0, 0), (2, 0, 0), (3, 1, 0), (5, 1, 4), (5, 2, 0)])
 def test_a_node_needed_for_the_quorum_never_writes_on_its_event_loop(members, down, on_loop):

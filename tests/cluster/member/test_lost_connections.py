@@ -42,6 +42,13 @@ def test_a_connection_is_logged_off_once_its_node_has_been_unable_to_work_for_so
         assert is_connected() is (trouble == "none")
 
 
+def test_a_connection_of_the_leader_itself_is_not_logged_off():
+    with running_cluster(1) as (cluster, leader):
+        is_connected = log_on(cluster, leader, leader)
+        cluster.run_for(SILENT_S + 1)
+        assert is_connected()
+
+
 @pytest.mark.parametrize("count", [1, 3], ids=["the leader", "a follower"])
 def test_a_connection_is_logged_off_as_soon_as_its_node_has_restarted(count):
     with running_cluster(count) as (cluster, *nodes):

@@ -5,15 +5,30 @@ from __future__ import annotations
 import pytest
 
 from raftbook.cluster.member.releases import BEFORE_LEVELS, check_level, why_not
-from raftbook.cluster.replication.network.messages import CLUSTER_ID_VERSION, ClusterNotice, LogReminder, Release
+from raftbook.cluster.replication.network.messages import (
+    CLUSTER_ID_VERSION,
+    OLDEST_PROTOCOL_VERSION,
+    RELEASE_VERSION,
+    WALL_CLOCK_VERSION,
+    ClusterNotice,
+    LogReminder,
+    Release,
+    WallClock,
+)
 from raftbook.errors import NotEnabledError
+from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.vocabulary.commands import RaiseLevel, RemoveNode
 from raftbook.vocabulary.types import Side
-from tests.cluster.member.test_cluster_identity import make_cluster
 from tests.engine.exchanges import limit
 from tests.trials.simulation.test_feature_level import old_cluster
 
 NEW = Release("0.3.0", 3)
+SINCE = {
+    WallClock: WALL_CLOCK_VERSION,
+    Release: RELEASE_VERSION,
+    ClusterNotice: CLUSTER_ID_VERSION,
+    LogReminder: CLUSTER_ID_VERSION,
+}
 
 
 @pytest.mark.parametrize(
@@ -54,13 +69,13 @@ def test_an_order_is_taken_while_an_upgraded_cluster_has_yet_to_list_its_nodes()
         cluster.wait(leader.state.exchange.orders)
 
 
-@pytest.mark.parametrize("version", [CLUSTER_ID_VERSION - 1, CLUSTER_ID_VERSION])
+@pytest.mark.parametrize("version", range(OLDEST_PROTOCOL_VERSION, CLUSTER_ID_VERSION + 1))
 def test_a_peer_that_reconnects_gets_no_message_that_its_protocol_lacks(version):
-    with make_cluster(has_id=False) as cluster:
+    with SimulatedCluster(seed=1) as cluster:
         peer, sent = cluster.others(cluster.settle())[0], set()
         cluster.run_for(1.0)
         peer.protocol_version = version
         peer.restart()
         cluster.network.message_filter = lambda _, to, message: to != peer.machine or not sent.add(type(message))
         cluster.settle()
-        assert {kind in sent for kind in (ClusterNotice, LogReminder)} == {version == CLUSTER_ID_VERSION}
+        assert sent & SINCE.keys() == {kind for kind in SINCE if SINCE[kind] <= version}

@@ -6,6 +6,9 @@ import pytest
 
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.vocabulary.types import Side
+from tests.engine.exchanges import limit
+from tests.trials.simulation.markets import acme_cluster, execute
 
 SNAPSHOT_ENTRIES = 50
 
@@ -45,6 +48,16 @@ def test_a_snapshot_is_due_once_the_log_has_grown_by_enough_bytes(entries, repla
         cluster.wait(lambda: node.status.base_index == index + 1)
 
 
+def test_a_snapshot_is_due_once_the_log_in_memory_exceeds_its_limit():
+    settings = ClusterSettings(member_count=1, snapshot_log_bytes=1_000, retain_entries=0)
+    with SimulatedCluster(seed=1, settings=settings) as cluster:
+        node = cluster.settle()
+        cluster.wait_applied(node.propose(bytes(600)))
+        assert (node.member.snapshot_due(), node.status.base_index) == (None, 0)
+        index = node.propose(bytes(600))
+        cluster.wait(lambda: node.status.base_index == index)
+
+
 @pytest.mark.wide
 def test_members_stagger_their_snapshots():
     """So that never more than one of them is held up by its fork, and shares its processor with a child."""
@@ -60,3 +73,15 @@ def test_members_stagger_their_snapshots():
                     bases[node_id].append(node.status.base_index)
         slots = {node_id: [index // (entries // 3) for index in indexes] for node_id, indexes in bases.items()}
         assert slots == {"n1": [3, 6], "n2": [2, 5], "n3": [1, 4]}
+
+
+def test_an_earlier_state_counts_as_confirmed_only_if_a_majority_has_confirmed_a_later_one():
+    with acme_cluster() as cluster:
+        node = cluster.settle()
+        index = node.state.index
+        execute(cluster, node, limit("alice", "a", Side.BUY, 100, 1))
+        node.run(node.take_snapshot)
+        cluster.run_for(1.0)
+        assert node.member.was_agreed(index)
+        node.restart()
+        assert (node.state.digest_at(index), node.member.was_agreed(index)) == (None, False)

@@ -8,10 +8,18 @@ from typing import TYPE_CHECKING
 import pytest
 from msgspec.structs import replace
 
+from raftbook.basics.file_names import CONFLICT_NAME
 from raftbook.cluster.replication.membership import decode_voters
 from raftbook.cluster.replication.network.messages import AppendEntries, NodeReport
 from raftbook.cluster.replication.ordered_log import RECOVERING, RaftSettings
-from raftbook.errors import LogConflictError, MajorityNeededError, NodeRemovedError, NotEnabledError, StateDivergedError
+from raftbook.errors import (
+    LogConflictError,
+    MajorityNeededError,
+    NodeRemovedError,
+    NotEnabledError,
+    StateDivergedError,
+    StorageError,
+)
 from raftbook.trials.simulation.world import invariants
 from raftbook.trials.simulation.world.cluster import SimulatedCluster
 from raftbook.trials.simulation.world.settings import ClusterSettings
@@ -98,6 +106,16 @@ def test_the_quorum_check_for_a_removal_counts_a_healthy_joining_voter(fourth, i
             leader.enter([RemoveNode(removed.node_id)])
 
 
+def test_a_removal_is_accepted_while_a_connected_peer_has_not_reported_yet():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        cluster.add_node()
+        cluster.wait(lambda: "n4" in leader.service.transport.connected)
+        assert "n4" not in leader.member.heard
+        enter(cluster, RemoveNode(cluster.others(leader)[0].node_id))
+        cluster.wait(lambda: len(leader.raft.voters) == 2)
+
+
 @pytest.mark.wide
 def test_a_request_to_remove_a_dead_voter_is_accepted_without_a_quorum():
     with make_cluster() as cluster:
@@ -123,6 +141,7 @@ def test_an_unreachable_node_blocks_a_feature_level_upgrade_until_it_is_removed(
         cluster.run_for(0.1)
         with pytest.raises(NotEnabledError, match=r"^n4 may not know feature level 3"):
             leader.enter([RaiseLevel(3)])
+        enter(cluster, RaiseLevel(2))  # The current level needs no check.
         enter(cluster, RemoveNode("n4"))
         cluster.run_for(0.1)
         enter(cluster, RaiseLevel(3))
@@ -146,6 +165,7 @@ def test_an_observer_learns_the_voters_from_the_log():
         cluster.run_for(1.0)
         assert observer.status.role == "observer"
         assert lists_of(observer) == [("n1", "n2", "n3")]
+        assert observer.member.agreed_index == observer.state.index, "the voters tell it their digests"
 
 
 def test_a_node_that_is_promoted_votes_as_soon_as_it_has_caught_up():
@@ -219,6 +239,17 @@ def test_a_single_node_grows_to_three():
         cluster.wait_for_leader("n2", "n3")
 
 
+def test_a_change_of_voters_waits_until_the_previous_one_is_committed():
+    with make_cluster(member_count=4) as cluster:
+        leader = cluster.settle()
+        staying, *removed = cluster.others(leader)
+        enter(cluster, *(RemoveNode(node.node_id) for node in removed))
+        cluster.wait(lambda: len(leader.raft.voters) == 3)
+        leader.run(leader.member.report)
+        assert len(leader.raft.voters) == 3
+        wait_for_voters(cluster, *sorted((leader.node_id, staying.node_id)))
+
+
 def test_the_only_voter_can_be_replaced_with_one_request():
     with make_cluster(member_count=1) as cluster:
         cluster.settle()
@@ -245,7 +276,7 @@ def test_a_leader_can_hand_over_to_a_full_voter_if_only_an_observer_has_space():
         cluster.add_node()
         cluster.settle()
         fill(cluster, *full)
-        cluster.wait(lambda: hears_that_full(leader, *full))
+        cluster.wait(lambda: hears_that_full(leader, *full) and "n4" in leader.member.heard)
         leader.transfer_leadership()
         cluster.wait(lambda: any(node.leads for node in full))
 
@@ -332,14 +363,54 @@ def test_a_node_that_has_founded_another_cluster_by_mistake_stops(entries, snaps
 
 
 @pytest.mark.parametrize(
-    ("role", "more_entries", "stops"), [("follower", -1, True), ("observer", 1, True), ("observer", 0, False)]
+    ("voters", "role", "more_entries", "stops"),
+    [
+        (1, "follower", -1, True),
+        (1, "observer", 1, True),
+        (1, "observer", 0, False),
+        (1, RECOVERING, 0, False),
+        (3, "follower", 1, False),
+    ],
 )
-def test_the_only_voter_stops_if_an_unknown_node_votes_or_has_a_longer_log(role, more_entries, stops):
-    with make_cluster(member_count=1) as cluster:
+def test_the_only_voter_stops_if_an_unknown_node_votes_or_has_a_longer_log(voters, role, more_entries, stops):
+    with make_cluster(member_count=voters) as cluster:
         member = cluster.settle().member
         report = replace(member.own_report(), role=role, last_index=member.status.last_index + more_entries)
-        with pytest.raises(LogConflictError, match="has never heard of n2") if stops else nullcontext():
-            member.received("n2", report)
+        with pytest.raises(LogConflictError, match="has never heard of n9") if stops else nullcontext():
+            member.received("n9", report)
+
+
+def test_the_only_voter_takes_no_node_for_unknown_while_its_log_lists_no_nodes():
+    with make_cluster(member_count=1, level=1) as cluster:
+        member = cluster.settle().member
+        assert not member.state.exchange.nodes
+        member.received("n2", replace(member.own_report(), role="follower"))
+
+
+def test_the_only_voter_does_not_take_a_node_for_unknown_while_it_replays_its_log():
+    with make_cluster(member_count=1) as cluster:
+        node = cluster.settle()
+        node.run(node.take_snapshot)
+        cluster.run_for(1.0)
+        for _ in range(5):
+            node.propose(b"entry")
+        enter(cluster, add("n2", is_voter=True))
+        cluster.wait(lambda: "n2" in node.state.exchange.nodes)
+        cluster.settings = cluster.settings._replace(raft=RaftSettings(apply_slice_s=0.0))
+        node.restart()
+        assert list(node.state.exchange.nodes) == ["n1"]
+        node.member.received("n2", replace(node.member.own_report(), role="follower"))
+
+
+@pytest.mark.parametrize(
+    ("voters", "error", "restarts"),
+    [(1, LogConflictError, False), (1, StorageError, True), (3, LogConflictError, True)],
+)
+def test_a_halt_blocks_restarts_only_after_a_log_conflict_of_the_only_voter(voters, error, restarts):
+    with make_cluster(member_count=voters) as cluster:
+        node = cluster.settle()
+        node.member.halts(error("the reason"))
+        assert (CONFLICT_NAME not in node.disk.names()) is restarts
 
 
 @pytest.mark.parametrize("is_voter", [True, False])

@@ -69,15 +69,25 @@ def test_pending_orders_execute_in_arrival_order_after_a_failover():
 
 def test_a_node_without_a_majority_sleeps_although_an_order_and_an_expiry_wait():
     with make_cluster() as cluster:
-        node = cluster.settle()
+        node = cluster.others(cluster.settle())[0]
         node.run(lambda: node.enter([order("expiring", node.wall_clock_ns() + SECOND_NS)]))
         cluster.wait(lambda: resting(node) == ["expiring"])
         cluster.network.cut_off(node.node_id)
-        cluster.wait(lambda: not cluster.network.connected(node.node_id) and not node.leads)
+        cluster.wait(lambda: not cluster.network.connected(node.node_id))
         enter(node, "waiting")
-        cluster.run_for(1.0)
+        cluster.run_for(2.0)
         node.run(node.service.loop.step)
         assert node.member.due_at > node.clock()
+
+
+def test_a_leader_wakes_for_its_heartbeats_while_an_order_waits():
+    with make_cluster() as cluster:
+        leader = cluster.settle()
+        cluster.network.message_filter = lambda _, __, message: not isinstance(message, AppendReply)
+        enter(leader, "waiting")
+        for _ in range(5):
+            cluster.run_for(0.05)
+            assert leader.member.due_at <= leader.raft.due_at
 
 
 def test_a_new_leader_is_not_ready_until_it_has_committed_an_entry_of_its_term():

@@ -185,6 +185,7 @@ async def test_the_shutdown_snapshot_is_kept_only_if_a_majority_confirms_its_sta
         service.on_message("n2", AppendEntries(2, 1, 1, 2, ((2, b"\x01"),)))  # As after a handover.
         await until(lambda: service.state.index == 2)
         lose_peer()
+        service._member.report()
     leaving = asyncio.ensure_future(leave(service))
     if peer != "has agreed and is gone":
         await until(lambda: service.loop.snapshots.writer._written)
