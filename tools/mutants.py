@@ -198,7 +198,16 @@ PARTS: Final = {
 }
 FOLDERS: Final = {
     "engine": Part(folder("engine", without="*invariants"), ("tests/engine/test_*.py",)),
-    "member": Part(folder("cluster.member"), ("tests/cluster/member/test_*.py", "tests/cluster/node/test_*.py")),
+    "member": Part(
+        folder("cluster.member"),
+        (
+            "tests/cluster/member/test_*.py",
+            "tests/cluster/node/test_*.py",
+            *(f"tests/trials/simulation/test_{name}.py" for name in ("feature_level", "divergence", "full_disks")),
+            *(f"tests/serving/doors/{name}.py" for name in ("fix/test_trading", "v1/test_refused_orders")),
+            "tests/serving/doors/v1/stream/test_binary.py",
+        ),
+    ),
     "desk": Part(
         folder("serving.desk"),
         (

@@ -50,7 +50,7 @@ class _TouchedRow(NamedTuple):
 
 
 class _RunRow(msgspec.Struct, array_like=True, omit_defaults=True):
-    """An `ExecutedRun` as stored. Without stamps it encodes to four fields, so that older releases can read it."""
+    """An `ExecutedRun` as stored. Releases before feature level 8 write four fields, and ignore a file with six."""
 
     origin: str
     first_sequence: int
