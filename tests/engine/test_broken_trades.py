@@ -130,6 +130,12 @@ def test_a_trailing_stop_recalculated_after_a_bust_ignores_intermediate_sweep_pr
     assert exchange.trigger_price(3) == 90
 
 
+def test_a_bust_at_a_price_between_two_ticks_is_rejected():
+    exchange, trades = traded([10], setup=[ACME.replace("tick_size=1", "tick_size=5")])
+    command = correction(exchange, trades, 0)._replace(trade_price=Number(11, 0))
+    assert exchange.submit(command).reason is Reason.UNKNOWN_TRADE
+
+
 def test_a_bust_in_a_contract_names_the_other_trades_at_their_signed_prices():
     exchange, trades = traded([-2, 1, 3], setup=CONTRACT)
     command = correction(exchange, trades, 1)

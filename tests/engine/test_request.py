@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, ReplaceOrder
+from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, Reason, ReplaceOrder
 from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, OTHER, EngineRequest
-from raftbook.vocabulary import decode_command, encode_command
+from raftbook.vocabulary import RawRun, decode_command, encode_command, encode_entry
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.types import NEWEST_LEVEL, VENUE_LEVEL
@@ -112,6 +112,13 @@ def test_the_fast_decoder_matches_the_general_decoder_on_every_single_byte_chang
 def test_the_fast_decoder_accepts_nothing_that_the_general_decoder_refuses(raw):
     assert_read_as_decoded(raw)
     assert_read_as(raw, decode_command(raw))
+
+
+def test_an_order_that_is_cut_short_at_the_end_of_its_log_entry_is_malformed():
+    raw = encode_command(ORDER)
+    for size in range(1, len(raw)):
+        [execution] = Exchange().execute(1, encode_entry(1, [RawRun("n1.1", 1, [raw[:size]])]))
+        assert execution.events[0].reason is Reason.MALFORMED
 
 
 @pytest.mark.parametrize("raw", VALID_FROM_LEVEL_4.values(), ids=VALID_FROM_LEVEL_4.keys())

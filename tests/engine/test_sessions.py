@@ -194,7 +194,7 @@ def test_delivered_reports_are_evicted_first_once_they_are_ten_minutes_old(age_s
     crowd = Crowd(25)
     for session_id in range(1, 26):
         crowd.report(session_id, 4, sends=True)
-    crowd.apply("1.1 logoff")
+    crowd.apply("1.1 logoff", "2.1 logoff orderly")
     crowd.time += age_s * 10**9
     crowd.report(25, 20, sends=True)
     assert crowd.counts() == counts, "the last one was not sent yet when it came"
