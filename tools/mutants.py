@@ -197,7 +197,17 @@ PARTS: Final = {
     "backoff": BACKOFF,
 }
 FOLDERS: Final = {
-    "engine": Part(folder("engine", without="*invariants"), ("tests/engine/test_*.py",)),
+    "engine": Part(
+        folder("engine", without="*invariants"),
+        (
+            "tests/engine/test_*.py",
+            "tests/queries/test_kept_session.py",
+            "tests/tape/test_ended_books.py",
+            "tests/cluster/node/test_replaced_states.py",
+            *(f"tests/serving/doors/{name}.py" for name in ("test_ended_instruments", "fix/test_corrections")),
+            *(f"tests/serving/doors/v1/test_{name}.py" for name in ("stamps", "adjustments")),
+        ),
+    ),
     "member": Part(
         folder("cluster.member"),
         (
