@@ -15,7 +15,7 @@ from raftbook.queries.accounts import fees_of
 from raftbook.queries.markets import kept_trades, outlook_of, recent_trades, ticker_of
 from raftbook.queries.worth import Prices, median_price
 from raftbook.records.feed import Feed
-from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
+from raftbook.vocabulary.event_bytes import decode_plain, decode_trade, encode_plain
 from raftbook.vocabulary.types import DAY_NS, PAYOUTS_PER_ENTRY
 from tests.engine.script_commands import parse_command
 from tests.engine.scripting import Session
@@ -197,6 +197,17 @@ def test_ended_markets_of_one_base_asset_set_a_price_in_each_quote_asset():
         orders = [f"{who} 1 {quote} @ 5 id={quote}" for who in ("ann sell", "ben buy")]
         session.run([f"instrument {quote} {terms} quote={quote}", *orders, f"status {quote} ended"])
     assert [Prices(session, quote, median_price).markets["GOLD"] for quote in ("USD", "EUR")] == ["USD", "EUR"]
+
+
+def test_an_archived_market_whose_trades_were_all_busted_is_still_listed_after_a_restore():
+    exchange = venue(now=0)
+    for trade in [*map(decode_trade, exchange.books["SPOT"].trades)]:
+        assert exchange.submit(
+            with_trade(CorrectTrade(trade.trade_id, "x"), trade, exchange.instruments["SPOT"])
+        ).accepted
+    execute(exchange, 2 * MONTH)
+    assert ("SPOT" in archived(exchange), exchange.books["SPOT"].archived.last_price) == (True, None)
+    assert restored(exchange).catalog.ended_markets == exchange.catalog.ended_markets != {}
 
 
 def test_archived_books_are_freed_without_the_garbage_collector():

@@ -113,11 +113,17 @@ def test_a_bust_resets_the_last_price_to_that_of_the_latest_remaining_trade(leve
         {"latest_price": None},
         {"previous_price": Number(0, 0)},
         {"taker_side": None},
+        {"trade_log_index": None},
     ],
 )
 def test_a_bust_with_invalid_terms_of_its_trade_or_of_another_trade_is_rejected(odd):
     exchange, trades = traded([5, 6])
     assert exchange.submit(correction(exchange, trades, 1)._replace(**odd)).events[0].reason is Reason.UNKNOWN_TRADE
+
+
+def test_a_bust_that_names_an_instrument_without_trades_is_rejected():
+    exchange, trades = traded([5], setup=(ACME, ACME.replace("ACME", "IDLE")))
+    assert exchange.submit(correction(exchange, trades, 0)._replace(symbol="IDLE")).reason is Reason.UNKNOWN_TRADE
 
 
 def test_a_trailing_stop_recalculated_after_a_bust_ignores_intermediate_sweep_prices():
@@ -130,9 +136,10 @@ def test_a_trailing_stop_recalculated_after_a_bust_ignores_intermediate_sweep_pr
     assert exchange.trigger_price(3) == 90
 
 
-def test_a_bust_at_a_price_between_two_ticks_is_rejected():
-    exchange, trades = traded([10], setup=[ACME.replace("tick_size=1", "tick_size=5")])
-    command = correction(exchange, trades, 0)._replace(trade_price=Number(11, 0))
+@pytest.mark.parametrize("field", ["trade_price", "previous_price"])
+def test_a_bust_at_a_price_between_two_ticks_is_rejected(field):
+    exchange, trades = traded([5, 10], setup=[ACME.replace("tick_size=1", "tick_size=5")])
+    command = correction(exchange, trades, 1)._replace(**{field: Number(11, 0)})
     assert exchange.submit(command).reason is Reason.UNKNOWN_TRADE
 
 

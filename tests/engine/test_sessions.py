@@ -75,6 +75,14 @@ def test_session_commands_have_a_canonical_log_encoding(command):
     exchange.check()
 
 
+@pytest.mark.parametrize("command", ONE_OF_EACH, ids=SESSION_COMMANDS)
+def test_a_session_command_that_is_cut_short_at_the_end_of_its_log_entry_is_malformed(command):
+    raw = encode_logged(command)
+    for size in range(1, len(raw)):
+        [execution] = exchange_after().execute(2, encode_entry(1, [RawRun("n2.1", 1, [raw[:size]])]))
+        assert execution.events[0].reason is Reason.MALFORMED
+
+
 def test_session_commands_decode_as_an_unknown_type_below_feature_level_4():
     exchange = Exchange(feature_level=3)
     result = exchange.execute(1, encode_entry(1, [RawRun("n1.1", 1, tuple(map(encode_logged, ONE_OF_EACH)))]))
@@ -208,8 +216,9 @@ def test_a_session_assigns_sequence_numbers_to_its_reports_in_bounded_batches():
     assert exchange.sessions.get(1).outbox.limit == 6, "the node may have sent them all"
     apply(exchange, "1.1 in=2 mark reports out=2")
     exchange = Exchange.from_snapshot(exchange.to_snapshot())
-    apply(exchange, "1.1 logoff")
     outbox = exchange.sessions.get(1).outbox
+    assert (outbox.resendable_count, outbox.waiting_count) == (3, 2)
+    apply(exchange, "1.1 logoff")
     assert (outbox.mark_number, outbox.waiting_count) == (4, 2)
 
 

@@ -159,6 +159,8 @@ class TestSnapshot:
         [
             ("acme[9].append(acme[6].pop())", "is no inactive order of a list"),
             ("acme[8].append(acme[9].pop())", "is no untriggered stop"),
+            ("acme[6].append(acme[9].pop())", "cannot rest"),
+            ("acme[0][Instrument._fields.index('base_asset')] = None", "only a part of what money needs"),
             ("shut[9].append(acme[9].pop())", "broken invariant"),
             ("shut[10] *= 2", "is due twice"),
             ("shut[10] = [1]", "has no live order"),
@@ -173,7 +175,9 @@ class TestSnapshot:
     )
     def test_restore_explains_why_an_order_list_or_trailing_stop_is_invalid(self, alteration, complaint):
         snapshot = copy.deepcopy(listed_exchange().to_snapshot())
-        exec(alteration, {"snapshot": snapshot, "acme": snapshot[7][0], "shut": snapshot[7][1]})
+        exec(
+            alteration, {"snapshot": snapshot, "acme": snapshot[7][0], "shut": snapshot[7][1], "Instrument": Instrument}
+        )
         with pytest.raises(ValueError, match=f"snapshot: .*{complaint}"):
             Exchange.from_snapshot(snapshot)
 
@@ -194,6 +198,7 @@ class TestSnapshot:
             ("rain[2] = 11", "at one of its prices"),
             ("rain[2] = None", "are empty, or do not fit it"),
             ("snapshot[7][0][0][Instrument._fields.index('cap_price')] = -50", "is no valid contract"),
+            ("snapshot[7][0][0][Instrument._fields.index('base_asset')] = 'USD'", "is no valid contract"),
             ("del snapshot[7][0][0][Instrument._fields.index('cap_price') :]", "is no valid contract"),
             ("snapshot[0] -= 1", "feature level"),
         ],
