@@ -233,6 +233,9 @@ async def test_the_update_time_of_an_account_is_that_of_its_own_last_change(alic
     amending = alice.ask("PUT", "order/amend/keepPriority", symbol="SPOT", orderId=older["orderId"], newQty=1)
     assert await is_at(done(await amending))
     assert await is_at(await alice.cancel(orderId=1))
+    for price in ("10", "7"):
+        await alice.place("BUY", 2, price)
+    assert await is_at(await bob.place("SELL", 1, "10"))
     report = (await node.post("/v1/trades/1/correction", json={"explanation": "A typo"})).json()
     assert await is_at({"transactTime": report["timestamp"] // 10**6})
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftbook.serving.desk.order_pasts import last_change
 from raftbook.serving.doors.binance.account_events import AccountEvents
 from tests.engine.script_commands import parse_command
 
@@ -26,9 +27,11 @@ async def test_a_contract_is_visible_only_through_balances_and_an_ended_symbol_i
         (["status RAIN halted", "settle RAIN 1"], "13.00", "0.00"),
     ):
         position = service.feed.index
+        service.pass_time(10**9)
         enter(*lines)
         (message,) = events.messages_after(service.feed, position)
         assert message["event"]["B"] == [{"a": "PLAY", "f": free, "l": locked}]
+        assert await last_change(service, "yes") == service.state.exchange.time
 
     enter("limits OLDPLAY max_quantity=7", "status OLDPLAY ended")
     symbols = {one["symbol"]: one for one in (await node.get("/api/v3/exchangeInfo")).json()["symbols"]}

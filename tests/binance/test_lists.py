@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.errors import NotReadyError
+from raftbook.records.history.questions import FindEnds
 from raftbook.serving.desk.list_pasts import known_lists
 from raftbook.serving.desk.order_pasts import known_orders
 from raftbook.serving.doors.binance.common.list_shapes import list_to_json
@@ -319,6 +320,30 @@ async def test_a_search_by_time_skips_earlier_lists_and_live_ones_on_every_page(
     since = (await bob.place("SELL", 2, "10"))["transactTime"]
     wanted = (await place(alice, "oto", workingTimeInForce="IOC"))["orderListId"]
     assert fields(await alice.get("allOrderList", startTime=since, limit=1), "orderListId") == [(wanted,)]
+
+
+async def test_a_search_by_time_skips_a_list_whose_last_order_ended_later(alice, bob, service, monkeypatch):
+    monkeypatch.setattr("raftbook.serving.desk.list_pasts._AT_ONCE", 1)
+    await place(alice, "oto", workingTimeInForce="IOC")
+    await place(alice, "oto")
+    filled_at = (await bob.place("SELL", 2, "10"))["transactTime"]
+    service.pass_time(10**9)
+    await alice.cancel(orderId=4)
+    assert fields(await alice.get("allOrderList", endTime=filled_at + 500, limit=1), "orderListId") == [(1,)]
+
+
+async def test_a_list_is_not_returned_in_part_if_the_history_lacks_one_of_its_orders(alice, service, monkeypatch):
+    await place(alice, "oto", listClientOrderId="b")
+    await alice.cancel(orderId=1)
+    closed = service.state.exchange.registry.closed
+    closed._forget(closed.find("alice", b"b-2"))
+    ask = service.history.ask
+
+    def without_ends(question, kind, **waiting):
+        return ask(replace(question, account="nobody") if isinstance(question, FindEnds) else question, kind, **waiting)
+
+    monkeypatch.setattr(service.history, "ask", without_ends)
+    assert await known_lists(service, "alice", [1]) == []
 
 
 async def test_an_order_list_evicted_from_memory_is_still_returned_from_the_history(alice, bob, service):

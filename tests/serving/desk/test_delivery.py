@@ -12,11 +12,12 @@ from raftbook.serving.desk.feeds import delivery, empty_updates
 from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.server.formats import slices
 from raftbook.serving.server.formats.frames import Encoding
-from raftbook.vocabulary.commands import CancelAfter
+from raftbook.vocabulary.commands import CancelAfter, Tick
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import ACME, limit
 from tests.support.frames import messages_in
 from tests.support.memory_node import MemoryNode, make_config
+from tests.support.old_venue import archive, old_venue
 
 L3 = MarketChannel("l3", "ACME")
 MANY = slices.TINY_READING + 1
@@ -137,14 +138,46 @@ async def test_a_slow_delivery_is_followed_by_a_pause(market, monkeypatch):
     assert len(heard) == 2
 
 
-async def test_an_account_feed_far_behind_catches_up_without_a_gap(market, monkeypatch):
-    monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
+async def test_the_pause_grows_with_the_duration_of_deliveries_that_are_slow_repeatedly(market):
+    def write_slowly(frames):
+        write(frames)
+        asyncio.get_running_loop()._selector.now += 1.0
+
+    subscription, heard = market.subscribe(L3, after=1)
+    write, subscription.outlet.socket.write_frames = subscription.outlet.socket.write_frames, write_slowly
+    for _ in range(3):
+        market.buy()
+        await market.deliver()
+        await asyncio.sleep(0.5)
+    assert len(heard) == 2
+    await asyncio.sleep(delivery.REST)
+    assert len(heard) == 3
+
+
+async def test_an_account_feed_far_behind_catches_up_in_steps_without_a_gap(market, monkeypatch):
+    monkeypatch.setattr(delivery, "STEP_EVENTS", 2)
     first = market.node.feed.index
     for _ in range(3):
         market.buy()
     _, heard = market.subscribe(AccountOrders("alice"), after=first)
+    assert len(heard) == 2
     await market.deliver()
     assert [message["sequence"] - first for message in heard] == [1, 2, 3]
+
+
+async def test_an_idle_account_feed_needs_no_new_snapshot_after_many_entries_of_others():
+    market = Market(feed_events_kept=3)
+    _, heard = market.subscribe(AccountOrders("alice"))
+    for account in [*["bob"] * 10, "alice"]:
+        market.buy(account=account)
+        await market.deliver()
+    assert types(heard) == ["snapshot", "update"]
+
+
+async def test_a_delivery_without_a_history_sends_a_trades_snapshot_of_an_archived_book(market):
+    market.node = await old_venue()
+    archive(market.node)
+    assert types(market.subscribe(MarketChannel("trades", "C0"))[1]) == ["snapshot"]
 
 
 async def test_news_during_a_delivery_is_sent_after_it(market):
@@ -196,7 +229,9 @@ async def test_empty_tape_updates_are_not_delayed_for_a_hurried_client_or_if_the
     for tape in tapes:
         tape.awaits = frozenset([tape.client])
     market.delivery.hurry("alice", empty_updates.HURRY_S)
-    for entries, lags in ((1, [0, 0]), (1, [0, 1]), (1, [0, 2]), (5, [0, 0])):
+    market.node.execute(CancelAfter("carol", 60))
+    market.delivery.hurry("alice")  # This does not shorten the earlier request.
+    for entries, lags in ((0, [0, 0]), (1, [0, 1]), (1, [0, 2]), (5, [0, 0])):
         for _ in range(entries):
             market.node.execute(CancelAfter("carol", 60))
         await market.deliver()
@@ -204,3 +239,17 @@ async def test_empty_tape_updates_are_not_delayed_for_a_hurried_client_or_if_the
     market.buy(account="carol")
     await market.deliver()
     assert [tape.position for tape in tapes] == [market.node.feed.index] * 2, "an update with entries is never delayed"
+
+
+async def test_an_empty_tape_update_is_delayed_only_for_a_limited_time_however_many_readers_there_are(monkeypatch):
+    monkeypatch.setattr(empty_updates, "HOLD_PER_READER_S", 10 * empty_updates.LONGEST_HOLD_S)
+    market = Market()
+    tapes = [market.subscribe(TapeChannel(), market.node.feed.index, name)[0] for name in ("alice", "bob")]
+    for tape in tapes:
+        tape.awaits = frozenset([tape.client])
+    for command, lag in ((CancelAfter("carol", 60), 0), (Tick(), 0), (CancelAfter("carol", 60), 1)):
+        market.node.execute(command)
+        await market.deliver()
+        assert [market.node.feed.index - tape.position for tape in tapes] == [lag] * 2
+    await asyncio.sleep(empty_updates.LONGEST_HOLD_S)
+    assert [tape.position for tape in tapes] == [market.node.feed.index] * 2

@@ -5,11 +5,19 @@ from __future__ import annotations
 import asyncio
 import gc
 import weakref
+from types import SimpleNamespace
 
 import pytest
 
+from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import BusyError
+from raftbook.serving.desk.caller import Rules
+from raftbook.serving.desk.desk import Client
+from raftbook.serving.desk.feeds.outlet import Outlet
 from raftbook.serving.desk.node_desk import NodeDesk
+from raftbook.serving.desk.reception import PART
+from raftbook.serving.desk.request import DeskRequest
+from raftbook.serving.sharding.desk import ShardDesk
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import ACME, limit
@@ -75,3 +83,43 @@ async def test_a_busy_error_is_raised_without_leaving_a_reference_cycle(service,
         assert problem() is None
     finally:
         gc.enable()
+
+
+def visit_of(desk):
+    return desk.visit(desk.admit("127.0.0.2"), Client(Outlet(SimpleNamespace(), 1 << 20)))
+
+
+@pytest.mark.wide
+async def test_a_command_with_its_own_caller_runs_after_the_large_batch_of_that_caller(service):
+    desk = NodeDesk(service)
+    visit, request = visit_of(desk), DeskRequest(CancelAll("alice"), 60.0, None)
+    request.caller = desk.admit("127.0.0.1")
+    service.stall()
+    await desk.submit(request.caller, [order(f"a{number}") for number in range(3 * PART)], 0.0)
+    visit.enter([request])
+    await asyncio.sleep(1)
+    service.resume()
+    await visit.close()
+    await service.submissions.settle(timeout_s=1)
+    assert not service.state.exchange.orders()
+
+
+async def test_a_node_reports_a_failing_job_if_it_cannot_cancel_after_a_disconnect(service):
+    visit = visit_of(NodeDesk(service))
+    visit.cancel_on_close("alice")
+    service.busy_answers = 1_000
+    await visit.close()
+    assert ["`busy`" in phrase for phrase in service.jobs.failing()] == [True]
+
+
+async def test_a_forwarding_desk_tries_every_cancel_after_a_disconnect_even_if_one_fails():
+    async def submit(commands, _wait_s):
+        accounts.extend(command["account"] for command in commands)
+        raise BusyError("not now")
+
+    accounts = []
+    visit = visit_of(ShardDesk(SimpleNamespace(submit=submit), LimitsConfig(), Rules()))
+    for account in ("alice", "bob"):
+        visit.cancel_on_close(account)
+    await visit.close()
+    assert accounts == ["alice", "bob"]

@@ -6,7 +6,7 @@ import cbor2
 import pytest
 
 import raftbook
-from raftbook.errors import ProblemError
+from raftbook.errors import BusyError, ProblemError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.extent import Extent
 from raftbook.serving.desk import trade_terms
@@ -81,6 +81,16 @@ async def test_correcting_an_old_trade_uses_the_history_and_gets_503_if_it_has_a
     monkeypatch.setattr(service.history, "ask", after_removal)
     assert "no longer keeps it" in (await http.post("/v1/trades/3/correction", json=WHY)).json()["detail"]
     assert (await http.post("/v1/trades/2/correction", json=WHY)).json()["events"][0]["duplicate"]
+
+
+@pytest.mark.usefixtures("books_keep_no_trades")
+async def test_a_batch_with_a_correction_is_refused_as_a_whole_while_the_history_is_busy(http, service, monkeypatch):
+    async def busy(*_, **__):
+        raise BusyError("too many queries are waiting")
+
+    await enter(http, *CONTRACTS, *trade("RAIN", "0.70", "10"), *trade("RAIN", "0.60", "1"))
+    monkeypatch.setattr(service.history, "ask", busy)
+    assert (await http.post("/v1/commands", json=[correction(1)])).status_code == 429
 
 
 async def test_a_lagging_node_answers_not_caught_up_instead_of_unknown_trade(monkeypatch):

@@ -55,6 +55,17 @@ async def test_the_last_price_is_never_taken_from_before_a_gap_in_the_history(mo
         assert await last_prices(http, 4, 3) == ["3.00", None]
 
 
+async def test_a_later_gap_in_the_history_does_not_hide_the_last_price(monkeypatch):
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service) as http:
+        service.execute(parse_command("level 6"))
+        trade(service, 1, 2)
+        monkeypatch.setattr(service.history, "restored", lambda: service.history.store.skip(service.state.index, []))
+        with service.by_snapshot():
+            service.execute(parse_command("level 7"))
+        assert await last_prices(http, 2) == ["1.00"]
+
+
 @pytest.mark.parametrize(("prices", "last_price"), [((1,), None), ((1, 2, 3), "2.00")])
 async def test_a_correction_needs_no_history_if_the_book_keeps_the_trades(
     http, service, monkeypatch, prices, last_price

@@ -67,6 +67,11 @@ async def test_a_cancel_in_a_batch_runs_while_its_new_orders_are_refused(service
     assert not service.state.exchange.orders("alice")
 
 
+async def test_a_batch_of_malformed_commands_gets_its_own_errors_while_orders_are_refused(http, low):
+    reports = (await http.post("/v1/commands", json=[{"op": "nonsense"}] * 2)).json()
+    assert [report["reason"] for report in reports] == ["malformed"] * 2
+
+
 async def test_a_cancel_between_two_refused_orders_in_a_session_is_accepted(service, low):
     async with serve(NodeApp(service)) as url, RaftbookClient(url) as client, client.session() as session:
         sent = [session.send(command) for command in (new("a2"), CANCEL, new("a3"))]

@@ -142,6 +142,13 @@ async def test_reports_of_rejections_and_mass_cancels_are_visible_only_to_their_
         assert_refused(await bob.get(where), 404, "not_held")
 
 
+async def test_a_trader_can_poll_a_report_that_is_still_pending(venue, alice):
+    venue.service.stall()
+    pending = (await alice.post("/v1/orders", json=order(), params={"wait": "pending"})).json()
+    assert (await alice.get(pending["next"], params={"wait_s": 0})).json()["status"] == "pending"
+    venue.service.resume()
+
+
 async def test_trades_name_only_the_accounts_of_the_callers_key(venue, alice, bob, admin, bobs_order):
     await alice.post("/v1/orders", json=order())
 

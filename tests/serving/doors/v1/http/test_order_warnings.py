@@ -135,6 +135,7 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
         (replace("a-1", "alice", stop_price="19"), None),
         (replace("a-1", "alice", quantity="3"), "lower the quantity of a-2 first"),
         (replace("a-1", "alice", quantity="500"), None),
+        (replace("c-1", "alice", price="5000"), None),
         (replace("c-1", "alice", quantity="5000"), None),
         (replace("a-2", "alice", quantity="6"), None),
     ]

@@ -56,6 +56,7 @@ async def test_a_command_for_an_unknown_account_runs_and_suggests_a_similar_name
 
 
 async def test_an_account_with_an_order_gets_no_warning_even_after_the_order_has_ended(http):
+    assert "warning" not in (await http.delete("/v1/orders?account=bob")).json()
     assert [report.get("warning") for report in await send(http, *about("bob"))] == [None] * len(about("bob"))
 
 

@@ -77,6 +77,16 @@ async def test_outstanding_answers_are_sent_before_a_stale_node_closes_the_strea
     assert code == 4009
 
 
+async def test_a_stale_node_waits_only_a_limited_time_for_outstanding_answers(market, client):
+    await client.ask("subscribe", **BOOK)
+    market.service.stall()
+    await client.say("new", **order("a1"), wait_s=3 * staleness.ANSWERS_S)
+    market.service.stale_since = SINCE
+    await asyncio.sleep(2 * staleness.ANSWERS_S)
+    market.service.resume()
+    assert (await client.closing())[:2] == ([STALE], 4009)
+
+
 async def test_subscribing_at_a_stale_node_gives_a_stale_notice_a_snapshot_and_then_a_disconnect(market):
     await asyncio.sleep(staleness.LONGEST_STAY_S)
     market.service.stale_since = SINCE
