@@ -106,6 +106,19 @@ def test_the_quorum_check_for_a_removal_counts_a_healthy_joining_voter(fourth, i
             leader.enter([RemoveNode(removed.node_id)])
 
 
+def test_the_only_voter_cannot_be_removed_until_its_promoted_successor_runs():
+    with make_cluster(member_count=1) as cluster:
+        leader = cluster.settle()
+        enter(cluster, add("n2", is_voter=True))
+        cluster.run_for(1.0)
+        with pytest.raises(MajorityNeededError, match="first bring back or remove n2"):
+            leader.enter([RemoveNode("n1")])
+        cluster.add_node()
+        wait_for_voters(cluster, "n1", "n2")
+        enter(cluster, RemoveNode("n1"))
+        wait_for_voters(cluster, "n2")
+
+
 def test_a_removal_is_accepted_while_a_connected_peer_has_not_reported_yet():
     with make_cluster() as cluster:
         leader = cluster.settle()
