@@ -227,7 +227,10 @@ FOLDERS: Final = {
             "tests/serving/doors/v1/test_*.py",
             "tests/serving/doors/v1/*/test_*.py",
             "tests/security/test_*.py",
-            *(f"tests/binance/test_{name}.py" for name in ("account*", "lists", "order_changes", "streams")),
+            *(
+                f"tests/binance/test_{name}.py"
+                for name in ("account*", "contracts", "lists", "order_changes", "streams")
+            ),
             *(f"tests/serving/doors/fix/test_{name}.py" for name in ("door", "operating", "trading")),
             "tests/serving/sharding/test_stream.py",
             "tests/instance/test_empty_updates.py",

@@ -45,6 +45,10 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         return
     if query.keys() & {"symbol", "question", "all"}:
         query.pop("ended", None)
+    if case.path == "/v1/positions" and "ruled_out" in query:
+        case.query = query = {"account": "alice", "symbol": "ACME", **query}
+    if isinstance(query.get("request"), str):  # In a URL, a long text outside ASCII would exceed the header's limit.
+        query["request"] = query["request"].encode("ascii", "replace").decode()
     if stamp := STAMP_PATTERN.fullmatch(str(query.get("stamp"))):
         query["stamp"] = stamp_in_range(*map(int, stamp.groups())).text()
     if "at_least" in query:
