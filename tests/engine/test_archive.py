@@ -90,6 +90,11 @@ def ended_products(count):
     return "\n".join(f"instrument P{n} {UNITS} floor=0 cap=10\nstatus P{n} ended" for n in range(count))
 
 
+def test_only_instruments_with_a_base_asset_count_as_pairs():
+    for catalog in (venue().catalog, restored(venue()).catalog):
+        assert ([*catalog.pairs], catalog.pairs_by_decimals) == (["SPOT"], {0: ["SPOT"]})
+
+
 def test_a_book_is_archived_30_days_after_its_instrument_ends():
     exchange = restored(venue(now=MONTH))
     assert ([*exchange.live_books], archived(exchange), exchange.next_archiving) == (["LIVE"], [], MONTH + 1)

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftbook.engine import CorrectTrade, Entry, Exchange, Number, Reason, with_other_trades, with_trade
+from raftbook.engine.contracts import positions_in
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.script_commands import parse_command
@@ -148,6 +149,17 @@ def test_a_bust_in_a_contract_names_the_other_trades_at_their_signed_prices():
     command = correction(exchange, trades, 1)
     assert (command.previous_price, command.latest_price) == (Number(-2, 0), Number(3, 0))
     assert exchange.submit(command).accepted
+
+
+def test_a_closed_position_has_no_value_after_a_bust_leaves_no_last_price():
+    exchange, _ = traded([3], level=6, setup=CONTRACT)
+    for line in ("bob sell 1 ACME @ 1 id=closes", "cat buy 1 ACME @ 1 id=opens", "level 7", "ann sell 1 ACME @ 2 id=x"):
+        exchange.submit(parse_command(line))
+    trades = exchange.submit(parse_command("cat buy 1 ACME @ 2 id=x")).trades
+    assert exchange.submit(correction(exchange, trades, 0)).accepted
+    assert exchange.books["ACME"].last_price is None
+    [position] = positions_in(exchange.books["ACME"], "bob")
+    assert (position.value, position.profit) == (Number(0, 0), Number(-2, 0))
 
 
 def test_a_bust_in_a_contract_is_rejected_if_it_names_an_account_that_has_only_orders():

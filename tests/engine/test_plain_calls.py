@@ -19,6 +19,7 @@ from raftbook.engine import (
     CancelOrder,
     Deposit,
     Entry,
+    EventKind,
     Exchange,
     NewOrder,
     Number,
@@ -36,6 +37,8 @@ from raftbook.engine import (
 )
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 from tests.engine.exchanges import ACME, CENT, ONE, limit
+from tests.engine.script_commands import parse_command
+from tests.engine.test_broken_trades import CONTRACT, traded
 
 DECIMALS = {"ACME": (2, 0), "COIN": (1, 1), "NONE": (0, 0)}
 OPENING = (
@@ -257,6 +260,13 @@ def test_the_returned_result_of_an_order_is_unchanged_by_a_later_cancel(exchange
     for one in (pickle.loads(pickle.dumps(outcome)), copy.deepcopy(outcome), outcome):
         assert repr(one) == "<Outcome open, order 2, 5 filled, 2 open, 1 trade>"
         assert (one.events, one.trades, one.reason) == (outcome.events, outcome.trades, None)
+
+
+def test_a_call_that_settles_a_contract_pays_its_holders():
+    exchange, _ = traded([3], setup=CONTRACT)
+    exchange.submit(parse_command("status ACME halted"))
+    events = exchange.submit(parse_command("settle ACME 5")).events
+    assert {event.account for event in events if event.kind is EventKind.POSITION_SETTLED} == {"ann", "bob"}
 
 
 def test_filtering_orders_by_a_side_given_as_text_raises_type_error():

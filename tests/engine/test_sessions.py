@@ -222,6 +222,20 @@ def test_a_session_assigns_sequence_numbers_to_its_reports_in_bounded_batches():
     assert (outbox.mark_number, outbox.waiting_count) == (4, 2)
 
 
+def test_a_range_of_reports_is_joined_without_its_end():
+    outbox = exchange_after("logon alice seen=0", *["1.1 in=2 refusal x"] * 4).sessions.get(1).outbox
+    assert outbox.joined(2, 4) == outbox.raw(2) + outbox.raw(3)
+
+
+def test_reports_that_were_sent_before_a_reset_do_not_count_as_resendable():
+    notes = ["1.1 in=2 refusal x"] * 2
+    exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, "1.1 logoff")
+    outbox = exchange.sessions.get(1).outbox
+    assert outbox.resendable_count == 2
+    apply(exchange, "session 1 reset")
+    assert (outbox.count, outbox.resendable_count) == (2, 0)
+
+
 @pytest.mark.wide
 def test_a_flood_of_logons_does_not_evict_a_session_that_existed_before_it():
     exchange = exchange_after("logon alice seen=0", "1.1 logoff", feature_level=5)

@@ -198,6 +198,7 @@ class TestSnapshot:
             ("rain[2] = 11", "at one of its prices"),
             ("rain[2] = None", "are empty, or do not fit it"),
             ("snapshot[7][0][0][Instrument._fields.index('cap_price')] = -50", "is no valid contract"),
+            ("snapshot[7][0][0][Instrument._fields.index('floor_price')] = None", "is no valid contract"),
             ("snapshot[7][0][0][Instrument._fields.index('base_asset')] = 'USD'", "is no valid contract"),
             ("del snapshot[7][0][0][Instrument._fields.index('cap_price') :]", "is no valid contract"),
             ("snapshot[0] -= 1", "feature level"),

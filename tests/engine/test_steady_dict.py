@@ -32,15 +32,18 @@ def test_a_sharded_steady_dict_behaves_like_a_plain_dict():
 
 
 @pytest.mark.wide
-def test_nearly_empty_dict_shards_do_not_accumulate():
-    steady = SteadyDict()
+@pytest.mark.parametrize("full_parts", [0, 1])
+def test_nearly_empty_dict_shards_do_not_accumulate(full_parts):
+    steady, staying = SteadyDict(), range(-full_parts * PART, 0)
+    for key in staying:
+        steady.add(key, key)
     for first in range(0, 4 * PART, PART):
         for key in range(first, first + PART):
             steady.add(key, key)
         for key in range(first + 1, first + PART):
             steady.pop(key)
-    assert list(steady) == [0, PART, 2 * PART, 3 * PART]
-    assert len(steady._older) == 2
+    assert list(steady) == [*staying, 0, PART, 2 * PART, 3 * PART]
+    assert len(steady._older) == 2 + full_parts
     for key in list(steady):
         steady.pop(key)
     assert not steady
