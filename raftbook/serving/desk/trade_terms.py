@@ -15,14 +15,20 @@ from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import Reason
 
 
-async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTrade:
+class Lookups:
+    """What the corrections of one batch share. The node catches up for the first unknown trade, and not for each."""
+
+    has_caught_up = False
+
+
+async def with_trade_terms(service: Service, command: CorrectTrade, lookups: Lookups | None = None) -> CorrectTrade:
     """Returns the correction with all trade data that the engine needs. Check the client's rights first.
 
     Raises:
         ProblemError: the named instrument has no such trade, or the history has pruned it.
         NotReadyError: this node cannot look the trade up, but another node may be able to.
     """
-    completed = await _with_own_terms(service, command)
+    completed = await _with_own_terms(service, command, lookups or Lookups())
     symbol = symbol_of_trade(service.state, completed)
     if command.symbol not in (None, symbol):
         detail = f"trade {command.trade_id} is a trade of {symbol}, not of {command.symbol}; check its id"
@@ -30,13 +36,15 @@ async def with_trade_terms(service: Service, command: CorrectTrade) -> CorrectTr
     return await add_other_trades(service, completed)
 
 
-async def _with_own_terms(service: Service, command: CorrectTrade) -> CorrectTrade:
+async def _with_own_terms(service: Service, command: CorrectTrade, lookups: Lookups) -> CorrectTrade:
     trade_id = command.trade_id
     if not service.has_joined:
         await service.wait_joined(timeout_s=PATIENCE_S)
     service.submissions.check_level(command)
     if trade_id > progress_of(service.state).last_trade_id:
-        await _catch_up(service, trade_id)
+        if not lookups.has_caught_up:
+            await _catch_up(service, trade_id)
+            lookups.has_caught_up = True
         if trade_id > (last := progress_of(service.state).last_trade_id):
             latest = f"the latest trade has the id {last}" if last else "nothing has traded yet"
             raise ProblemError(409, Reason.UNKNOWN_TRADE.value, f"there is no trade {trade_id}; {latest}")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import cbor2
 import pytest
 
@@ -100,6 +102,16 @@ async def test_a_lagging_node_answers_not_caught_up_instead_of_unknown_trade(mon
         service.lose_majority()
         answer = await http.post("/v1/trades/1/correction", json=WHY)
     assert (answer.status_code, answer.json()["code"]) == (503, "not_caught_up")
+
+
+async def test_each_batch_catches_up_with_the_log_once_for_all_its_unknown_trades(http, service, monkeypatch):
+    await enter(http, *CONTRACTS, *trade("RAIN", "0.70", "10"))
+    barrier = AsyncMock(wraps=service.submissions.barrier)
+    monkeypatch.setattr(service.submissions, "barrier", barrier)
+    for count in (1, 2):
+        batch = (await http.post("/v1/commands", json=[correction(one) for one in (1, 7, 8, 9)])).json()
+        assert [report.get("reason") for report in batch] == [None, *["unknown_trade"] * 3]
+        assert barrier.await_count == count
 
 
 @pytest.mark.wide
