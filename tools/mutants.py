@@ -203,6 +203,7 @@ FOLDERS: Final = {
             "tests/engine/test_*.py",
             "tests/queries/test_kept_session.py",
             "tests/tape/test_ended_books.py",
+            "tests/serving/doors/v1/stream/test_stream.py",
             "tests/cluster/node/test_replaced_states.py",
             *(f"tests/serving/doors/{name}.py" for name in ("test_ended_instruments", "fix/test_corrections")),
             *(f"tests/serving/doors/v1/test_{name}.py" for name in ("stamps", "adjustments")),

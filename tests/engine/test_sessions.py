@@ -227,6 +227,13 @@ def test_a_range_of_reports_is_joined_without_its_end():
     assert outbox.joined(2, 4) == outbox.raw(2) + outbox.raw(3)
 
 
+def test_an_emptied_outbox_may_have_dropped_any_report():
+    outbox = exchange_after("logon alice seen=0", "1.1 in=2 refusal x").sessions.get(1).outbox
+    assert not outbox.may_have_dropped(1)
+    outbox.drop_oldest()
+    assert outbox.may_have_dropped(1)
+
+
 def test_reports_that_were_sent_before_a_reset_do_not_count_as_resendable():
     notes = ["1.1 in=2 refusal x"] * 2
     exchange = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=1", *notes, "1.1 logoff")

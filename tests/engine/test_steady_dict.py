@@ -44,6 +44,7 @@ def test_nearly_empty_dict_shards_do_not_accumulate(full_parts):
             steady.pop(key)
     assert list(steady) == [*staying, 0, PART, 2 * PART, 3 * PART]
     assert len(steady._older) == 2 + full_parts
-    for key in list(steady):
+    for key in reversed(list(steady)):
+        assert steady
         steady.pop(key)
     assert not steady
