@@ -255,3 +255,12 @@ def test_a_damaged_archive_is_refused(damage, complaint):
     snapshot[-1][0] = encode_plain(row)
     with pytest.raises(ValueError, match=complaint):
         Exchange.from_snapshot(snapshot)
+
+
+def test_a_spot_market_that_ends_late_is_kept_for_30_days_from_its_end():
+    exchange = venue(lines=PAST.replace("status SPOT ended", "tick"), now=3 * MONTH)
+    execute(exchange, 3 * MONTH, "status SPOT ended")
+    execute(exchange, 4 * MONTH)
+    assert "SPOT" not in archived(exchange)
+    execute(exchange, 4 * MONTH + 1)
+    assert "SPOT" in archived(exchange)

@@ -262,6 +262,14 @@ def test_the_returned_result_of_an_order_is_unchanged_by_a_later_cancel(exchange
         assert (one.events, one.trades, one.reason) == (outcome.events, outcome.trades, None)
 
 
+def test_the_reason_of_a_call_is_not_that_of_a_stop_which_it_triggers():
+    exchange, _ = traded([])
+    for line in ("cat buy 1 ACME stop=5 id=stop", "ann sell 1 ACME @ 5 id=offer"):
+        exchange.submit(parse_command(line))
+    outcome = exchange.limit("ACME", "bob", "b", BUY, 5, 1)
+    assert (outcome.events[-1].reason, outcome.reason) == (Reason.NO_LIQUIDITY, None)
+
+
 def test_a_call_that_settles_a_contract_pays_its_holders():
     exchange, _ = traded([3], setup=CONTRACT)
     exchange.submit(parse_command("status ACME halted"))

@@ -114,6 +114,13 @@ def test_the_fast_decoder_accepts_nothing_that_the_general_decoder_refuses(raw):
     assert_read_as(raw, decode_command(raw))
 
 
+def test_a_run_that_overlaps_an_earlier_one_executes_only_its_new_commands():
+    exchange, raws = Exchange(), [encode_command(CancelOrder("ann", None, name)) for name in ("a", "bb", "ccc", "dddd")]
+    exchange.execute(1, encode_entry(0, [RawRun("n1.1", 1, raws[:2])]))
+    executions = exchange.execute(2, encode_entry(0, [RawRun("n1.1", 1, raws)]))
+    assert [one.events[0].command.client_order_id for one in executions] == ["ccc", "dddd"]
+
+
 def test_an_order_that_is_cut_short_at_the_end_of_its_log_entry_is_malformed():
     raw = encode_command(ORDER)
     for size in range(1, len(raw)):

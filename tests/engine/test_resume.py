@@ -47,3 +47,12 @@ def test_a_volatility_auction_restarts_its_timer_after_a_halt():
     run(session, "status ACME halted; at 2027-01-11T15:00; pass")
     session.restart_from_snapshot()
     assert "trading schedule at 2027-01-11T15:02" in run(session, "status ACME auction; at 2027-01-11T16:00; pass")
+
+
+def test_a_volatility_auction_is_over_if_its_halt_ends_in_trading():
+    session = Session()
+    run(session, f"at 2027-01-11T12:00; level 5; {LISTING} price_band=5; schedule ACME volatility=120")
+    run(session, "bob sell 1 ACME @ 100 id=b; bob sell 1 ACME @ 200 id=c; alice buy 1 ACME @ 100 id=a")
+    assert "status_changed auction volatility" in run(session, "alice buy 1 ACME market id=d")
+    run(session, "status ACME halted; status ACME trading")
+    assert session.exchange.next_expiry is None
