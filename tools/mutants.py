@@ -201,7 +201,7 @@ FOLDERS: Final = {
         folder("engine", without="*invariants"),
         (
             "tests/engine/test_*.py",
-            "tests/queries/test_kept_session.py",
+            "tests/queries/test_*.py",
             "tests/tape/test_ended_books.py",
             "tests/serving/doors/v1/stream/test_stream.py",
             "tests/cluster/node/test_replaced_states.py",

@@ -95,6 +95,13 @@ def test_only_instruments_with_a_base_asset_count_as_pairs():
         assert ([*catalog.pairs], catalog.pairs_by_decimals) == (["SPOT"], {0: ["SPOT"]})
 
 
+def test_pairs_are_indexed_by_their_finest_decimals_and_by_their_assets_once_they_have_ended():
+    cents = "instrument CENTS price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 base=GOLD quote=USD"
+    catalog = venue(lines=PAST + cents).catalog
+    assert catalog.pairs_by_decimals == {0: ["SPOT"], 2: ["CENTS"]}
+    assert [*catalog.ended_markets] == [("GOLD", "USD")]
+
+
 def test_a_book_is_archived_30_days_after_its_instrument_ends():
     exchange = restored(venue(now=MONTH))
     assert ([*exchange.live_books], archived(exchange), exchange.next_archiving) == (["LIVE"], [], MONTH + 1)

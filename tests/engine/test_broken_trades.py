@@ -162,6 +162,20 @@ def test_a_closed_position_has_no_value_after_a_bust_leaves_no_last_price():
     assert (position.value, position.profit) == (Number(0, 0), Number(-2, 0))
 
 
+def test_a_bust_of_a_trade_that_has_not_happened_yet_is_rejected():
+    exchange, trades = traded([10], level=6)
+    command = with_trade(CorrectTrade(1, "mistyped"), trades[0], exchange.instruments["ACME"])
+    assert exchange.submit(command._replace(trade_id=2)).reason is Reason.UNKNOWN_TRADE
+
+
+def test_a_bust_counts_for_an_order_only_from_its_own_event_on():
+    exchange, trades = traded([10])
+    assert exchange.submit(correction(exchange, trades, 0)).accepted
+    [record], order_id = exchange.adjustments.records, trades[0].maker_order_id
+    moments = [(record.made_index, record.made_event + later) for later in (0, 1)]
+    assert [exchange.adjustments.taken_back(order_id, *moment) for moment in moments] == [(0, 0), (1, 10)]
+
+
 def test_a_bust_in_a_contract_is_rejected_if_it_names_an_account_that_has_only_orders():
     exchange, trades = traded([1], setup=(*CONTRACT, "cat buy 1 ACME @ -4 id=c"))
     assert exchange.submit(correction(exchange, trades, 0)._replace(maker_account="cat")).reason is Reason.UNKNOWN_TRADE

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, Reason, ReplaceOrder
+from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, Reason, ReplaceOrder, Side
 from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, OTHER, EngineRequest
@@ -14,6 +14,7 @@ from raftbook.vocabulary import RawRun, decode_command, encode_command, encode_e
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER
 from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.types import NEWEST_LEVEL, VENUE_LEVEL
+from tests.engine.exchanges import ACME, limit
 from tests.support.effort import tries
 from tests.support.strategies import commands
 from tests.test_codec import MALFORMED, VALID_FROM_LEVEL_4, mutated
@@ -108,6 +109,12 @@ def test_the_fast_decoder_matches_the_general_decoder_on_every_single_byte_chang
             assert_read_as_decoded(changed)
 
 
+def test_the_fast_decoder_matches_the_general_decoder_if_any_byte_of_an_order_is_zero():
+    raw = encode_command(ORDER)
+    for at in range(len(raw)):
+        assert_read_as_decoded(raw[:at] + b"\0" + raw[at + 1 :])
+
+
 @pytest.mark.parametrize("raw", MALFORMED.values(), ids=MALFORMED.keys())
 def test_the_fast_decoder_accepts_nothing_that_the_general_decoder_refuses(raw):
     assert_read_as_decoded(raw)
@@ -119,6 +126,13 @@ def test_a_run_that_overlaps_an_earlier_one_executes_only_its_new_commands():
     exchange.execute(1, encode_entry(0, [RawRun("n1.1", 1, raws[:2])]))
     executions = exchange.execute(2, encode_entry(0, [RawRun("n1.1", 1, raws)]))
     assert [one.events[0].command.client_order_id for one in executions] == ["ccc", "dddd"]
+
+
+def test_a_submitted_price_beyond_64_bits_is_rejected():
+    exchange = Exchange(feature_level=NEWEST_LEVEL)
+    exchange.submit(ACME)
+    order = limit("ann", "a", Side.BUY, 100, 1)._replace(price=Number(2**63, 2), label="rare")
+    assert exchange.submit(order).reason is Reason.OUT_OF_RANGE
 
 
 def test_an_order_that_is_cut_short_at_the_end_of_its_log_entry_is_malformed():

@@ -28,6 +28,7 @@ def run(session, lines):
         (f"level 5; {DAY}; status ACME auction", "at 2027-01-11T17:00", "closed"),
         (f"level 5; {DAY}; status ACME auction", "at 2027-01-12T12:00", "trading"),
         ("level 5; status ACME auction", DAY, "trading"),
+        ("level 5; status ACME auction", "schedule ACME end=2028-01-01T00:00", "auction"),
         ("level 4", "pass", "trading"),
         (f"level 4; status ACME auction; {CROSSED}", "level 5", "auction"),
     ],

@@ -14,7 +14,7 @@ from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from raftbook.vocabulary.commands import SESSION_COMMANDS, UNKNOWN_TYPE, SessionLogon, SessionRefusal, SessionRequest
 from raftbook.vocabulary.records import SessionRecord
 from raftbook.vocabulary.snapshot_rows import ExchangeRow, SessionRow
-from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, MOST_SESSIONS, SessionType
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, MOST_SESSIONS, SessionAction, SessionType
 from tests.engine.script_sessions import parse_logged
 from tests.engine.side_by_side import SideBySide, assert_equal_sessions
 from tests.engine.test_lists import longest_list
@@ -173,6 +173,18 @@ class Crowd:
     def counts(self) -> list[int]:
         self.both.restore()
         return [session.outbox.count for session in self.both.exchange.sessions.by_id.values()]
+
+
+def test_a_reset_puts_waiting_reports_at_risk_once_some_were_lost():
+    crowd = Crowd(1)
+    crowd.report(1, 201)
+    session = crowd.both.exchange.sessions.get(1)
+    assert session.risks_of(SessionAction.RESET).waiting_reports == session.outbox.waiting_count > 0
+
+
+def test_a_number_before_a_mark_without_reports_finds_no_report():
+    outbox = exchange_after("logon alice seen=0", "1.1 in=2 mark reports out=3").sessions.get(1).outbox
+    assert outbox.numbered_from(1) is None
 
 
 def test_a_full_report_pool_evicts_from_the_session_with_the_largest_backlog():

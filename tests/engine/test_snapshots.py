@@ -35,6 +35,7 @@ from tests.engine.exchanges import (
     trading_exchange,
     venue_exchange,
 )
+from tests.engine.script_commands import parse_command
 
 
 def exchange_with_closed_orders(level):
@@ -403,3 +404,9 @@ def go_on(exchange):
 
 def test_a_snapshot_without_keys_keeps_its_limit_of_keys():
     assert Exchange.from_snapshot(Exchange(most_keys=3).to_snapshot()).api_keys.most_keys == 3
+
+
+def test_a_snapshot_at_feature_level_1_keeps_the_api_keys():
+    exchange = Exchange(feature_level=1)
+    assert exchange.submit(parse_command("key key00001 trade alice")).accepted
+    assert [*Exchange.from_snapshot(exchange.to_snapshot()).api_keys.records] == ["key00001"]
