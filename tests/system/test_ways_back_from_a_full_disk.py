@@ -64,8 +64,11 @@ class Venue(LocalCluster):
             await until(lambda one=node_id: self.trade(one, 1), f"a trade at {node_id}", deadline_s=DEADLINE_S)
 
     async def first_trade(self, node_id):
-        """Returns the id of the oldest trade in the node's history, and checks that it has all later ones."""
         await self.wait_for_equal_state(deadline_s=DEADLINE_S)
+        return await self.first_trade_now(node_id)
+
+    async def first_trade_now(self, node_id):
+        """Returns the id of the oldest trade in the node's history, and checks that it has all later ones."""
         ids, cursor = [], ""
         while True:
             answer = await self.call(node_id, f"/v1/fills?account=ann&limit=1000&wait_s=30{cursor}")
@@ -206,15 +209,27 @@ async def test_the_keep_days_setting_frees_disk_space_by_deleting_old_trades(ven
     assert {await venue.first_trade(node_id) for node_id in venue.node_ids} == {old_count + 1}
 
 
-@on_one_and_three
-async def test_after_a_crash_on_full_disks_history_is_readable_and_the_advice_still_works(venue):
+@pytest.mark.parametrize(("venue", "leader_fills_first"), [(1, False), (3, False), (3, True)], indirect=["venue"])
+async def test_after_a_crash_on_full_disks_history_is_readable_and_the_advice_still_works(venue, leader_fills_first):
+    """A full node gets no entries. So the nodes differ until they have space, if one was full before the others."""
     await venue.open(500)
-    venue.fill_disks()
+    index, _ = await venue.wait_for_equal_state(deadline_s=DEADLINE_S)
+    leader = await venue.wait_for_leader(deadline_s=DEADLINE_S)
+    fill(venue.data_folder(leader))
+    if leader_fills_first:
+        await venue.advice(leader)
+    for node_id in set(venue.node_ids) - {leader}:
+        fill(venue.data_folder(node_id))
     for node_id in venue.node_ids:
         await venue.advice(node_id)
     venue.kill(*venue.node_ids)
     venue.start()
-    assert {await venue.first_trade(node_id) for node_id in venue.node_ids} == {1}
+    await venue.wait_until(
+        lambda found: all(one and one["applied_index"] >= index for one in found.values()) or None,
+        deadline_s=DEADLINE_S,
+        awaited="all trades at all nodes",
+    )
+    assert {await venue.first_trade_now(node_id) for node_id in venue.node_ids} == {1}
     for node_id, text in {node_id: await venue.advice(node_id) for node_id in venue.node_ids}.items():
         venue.free(node_id, number_after("free", text))
     await venue.trades_everywhere()
