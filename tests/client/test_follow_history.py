@@ -113,7 +113,9 @@ async def test_rows_that_one_node_lacks_come_from_another(client, nodes, monkeyp
         (5, TypeError, "cursor"),
         ("", TypeError, "cursor"),
         ("x", ProblemError, "cursor"),
+        ("0000-9-0-0", ProblemError, "cursor: .* is not valid; expected the cursor of the last answer, or none"),
         ("2-0-1-7", ProblemError, "not"),
+        ("002-0-1-7", ProblemError, "not those of this cluster"),
     ],
 )
 async def test_a_wrong_cursor_ends_the_loop_with_an_error(client, cursor, error, words):
