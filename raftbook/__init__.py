@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raftbook.instance.handle import Instance
     from raftbook.sandbox.memory.exchange import in_memory
 
-__version__ = "0.13.0"
+__version__ = "0.14.0"
 
 __all__ = ["Instance", "RaftbookClient", "RaftbookError", "SyncClient", "__version__", "connect", "in_memory"]
 
