@@ -28,7 +28,7 @@ PURE_LIBRARIES = {
     *("abc", "base64", "bisect", "codecs", "collections", "contextlib.suppress", "csv", "dataclasses", "datetime"),
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),
     *("inspect.signature", "operator", "re", "struct", "types", "typing", "unicodedata", "urllib.parse", "xml", "zlib"),
-    *("cbor2", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
+    *("cbor2", "chardet", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
     *("contextlib.contextmanager", "typing_extensions", "websockets.frames"),
     *("python_calamine", "xlrd", "zipfile"),  # Only on bytes in memory.

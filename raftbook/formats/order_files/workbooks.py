@@ -7,13 +7,12 @@ import struct
 import zlib
 from collections.abc import Callable, Iterator
 from functools import partial
-from inspect import signature
 from io import BytesIO
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import ParseError
 from zipfile import BadZipFile, ZipFile
 
-from python_calamine import CalamineError, CalamineSheet, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
+from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files.columns import Named
@@ -57,12 +56,6 @@ class _Cells(NamedTuple):
     name: str
     table: list[list[object]]
     merged: list[Range] | None
-
-
-def load_sheet(book: CalamineWorkbook, name: str, *, with_merged: bool = False) -> CalamineSheet:
-    """Loads a sheet. Newer versions of calamine need an option to load merged cells; older ones always do."""
-    options = {"load_merged_cells"}.intersection(signature(book.get_sheet_by_name).parameters)
-    return book.get_sheet_by_name(name, **dict.fromkeys(options, with_merged))
 
 
 def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named: Named = ()) -> Sheet:
@@ -128,7 +121,7 @@ def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable
     visible: dict[str, Sheet] = {}
     for one in book.sheets_metadata:
         if one.typ == SheetTypeEnum.WorkSheet:
-            loaded = load_sheet(book, one.name, with_merged=with_merged)
+            loaded = book.get_sheet_by_name(one.name, load_merged_cells=with_merged)
             merged = loaded.merged_cell_ranges if with_merged else None
             cells = _Cells(one.name, [list(row) for row in loaded.to_python(skip_empty_area=False)], merged)
             sheet = _sheet(cells, Unseen())

@@ -183,7 +183,7 @@ def _sheets(path: Path, *, is_zipped: bool) -> list[Source]:
     import python_calamine as calamine  # noqa: PLC0415 (it takes long to import)
 
     from raftbook.formats.order_files.unseen import Package, refuse_vast_sheets  # noqa: PLC0415 (as above)
-    from raftbook.formats.order_files.workbooks import OF_DAMAGE, load_sheet  # noqa: PLC0415 (as above)
+    from raftbook.formats.order_files.workbooks import OF_DAMAGE  # noqa: PLC0415 (as above)
 
     try:
         if is_zipped:
@@ -191,11 +191,12 @@ def _sheets(path: Path, *, is_zipped: bool) -> list[Source]:
                 refuse_vast_sheets(Package(archive))
         with path.open("rb") as file:
             book = calamine.load_workbook(file)
-        return [
-            Source(partial(_of_sheet, load_sheet(book, one.name).to_python(skip_empty_area=False)), one.name)
+        sheets = [
+            book.get_sheet_by_name(one.name, load_merged_cells=False)
             for one in book.sheets_metadata
             if one.typ == calamine.SheetTypeEnum.WorkSheet and one.visible == calamine.SheetVisibleEnum.Visible
         ]
+        return [Source(partial(_of_sheet, sheet.to_python(skip_empty_area=False)), sheet.name) for sheet in sheets]
     except InvalidCommandError as error:
         raise FaultError(str(error)) from error
     except OF_DAMAGE as error:
