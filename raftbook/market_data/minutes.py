@@ -81,6 +81,10 @@ class Minutes:
             minute.bought += quantity
             minute.bought_notional += notional
 
+    def add_trade(self, trade: Trade) -> None:
+        is_bought = trade.taker_side == Side.BUY and not trade.auction
+        self.add(trade.symbol, trade.timestamp, trade.trade_id, trade.price, trade.quantity, is_bought=is_bought)
+
     def candles(self) -> dict[str, list[Candle]]:
         return {symbol: [minute.candle() for minute in minutes] for symbol, minutes in self._of_symbols.items()}
 
@@ -89,8 +93,7 @@ def minutes_of(trades: Iterable[Trade], length: int = MINUTE_NS) -> dict[str, li
     """Returns the candles of these trades, by symbol."""
     minutes = Minutes(length)
     for trade in trades:
-        is_bought = trade.taker_side == Side.BUY and not trade.auction
-        minutes.add(trade.symbol, trade.timestamp, trade.trade_id, trade.price, trade.quantity, is_bought=is_bought)
+        minutes.add_trade(trade)
     return minutes.candles()
 
 

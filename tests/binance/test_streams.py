@@ -295,6 +295,18 @@ async def test_a_candle_is_sent_on_each_trade_and_again_when_it_closes(node, ser
         assert (third["x"], third["f"], third["L"]) == (False, -1, -1)
 
 
+async def test_the_current_candle_is_sent_again_without_a_busted_trade(node, service, url, monkeypatch):
+    monkeypatch.setattr("raftbook.serving.doors.binance.streams.TICK_S", 0.01)
+    service.pass_time(-service.log_time_now % MINUTE_NS)
+    await trade(node, 1, "10.00")
+    await trade(node, 2, "90.00")
+    async with read(url, "/ws/spot@kline_1m") as reader:
+        assert (await reader.hear())["k"]["h"] == "90.00"
+        await node.post("/v1/trades/2/correction", json={"explanation": "A typo"})
+        candle = (await reader.hear())["k"]
+        assert (candle["h"], candle["c"], candle["n"]) == ("10.00", "10.00", 1)
+
+
 async def test_ticker_and_candle_streams_match_the_http_answers(node, service, url, monkeypatch):
     monkeypatch.setattr("raftbook.serving.doors.binance.streams.TICK_S", 0.01)
     await sweep(node)

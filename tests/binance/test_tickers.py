@@ -100,10 +100,10 @@ async def test_symbol_status_filters_results_and_a_price_band_gives_a_reference_
     assert await alice.get("../../sapi/v1/asset/assetDetail", asset="USD") == {"USD": closed}
 
 
-async def test_the_last_price_ignores_corrected_trades(node):
+async def test_a_ticker_leaves_out_busted_trades(node):
     await trade(node, 1, "8.00", "2")
     await trade(node, 2, "13.00")
-    for trade_id, expected in ((2, ["8.00", "2", "0.00", "13.00"]), (1, ["0.00", "0", "0.00", "13.00"])):
+    for trade_id, expected in ((2, ["8.00", "2", "0.00", "8.00"]), (1, ["0.00", "0", "0.00", "0.00"])):
         await node.post("/v1/commands", json=[{"op": "correct_trade", "trade_id": trade_id, "explanation": "A typo"}])
         day = await get(node, "ticker/24hr", symbol="SPOT")
         assert [day[name] for name in ("lastPrice", "lastQty", "priceChange", "highPrice")] == expected

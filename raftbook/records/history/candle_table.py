@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from functools import reduce
 from itertools import pairwise
 from typing import Final
 
 from raftbook.market_data.candles import KEPT, MINUTE_NS, Candle, joined, of_length, with_details
-from raftbook.market_data.minutes import minutes_of
+from raftbook.market_data.minutes import Minutes, minutes_of
 from raftbook.records.history.candle_rows import candle_from, candle_row
 from raftbook.records.history.checksums import CANDLES, Database, Row
 from raftbook.vocabulary.events import Trade
 
 CANDLES_BETWEEN: Final = "WHERE symbol = ? AND length = ? AND start >= ? AND start < ? ORDER BY start"
+
+
+def _trade_count(candle: Candle | None) -> int:
+    return 0 if candle is None else candle.trade_count
 
 
 class CandleTable:
@@ -87,6 +91,36 @@ class CandleTable:
             for symbol in symbols:
                 if (whole := self._roll_up(symbol, part, start, length)) is not None:
                     self._set_candle(symbol, length, whole)
+
+    def count_minute_again(self, symbol: str, start: int, trades: Iterable[Trade], busted: Container[int]) -> None:
+        """Recomputes a minute's candle from all its `trades` without the busted ones, and then its hour's and day's.
+
+        A candle stays as it is if it counts trades, or shorter candles, that the history has lost or deleted.
+        """
+        minutes, count, first_id = Minutes(), 0, 0
+        for one in trades:
+            count, first_id = count + 1, first_id or one.trade_id
+            if one.trade_id not in busted:
+                minutes.add_trade(one)
+        kept = self._candle(symbol, MINUTE_NS, start)
+        if kept is not None and (count < kept.trade_count or 0 < kept.first_trade_id < first_id):
+            return
+        counted = next(iter(minutes.candles().get(symbol, ())), None)
+        change = _trade_count(counted) - _trade_count(kept)
+        self._replace(symbol, MINUTE_NS, start, counted)
+        for part, length in pairwise(KEPT):
+            start -= start % length
+            whole = self._roll_up(symbol, part, start, length)
+            if _trade_count(whole) != _trade_count(self._candle(symbol, length, start)) + change:
+                return
+            self._replace(symbol, length, start, whole)
+
+    def _replace(self, symbol: str, length: int, start: int, candle: Candle | None) -> None:
+        self._last_candles.clear()
+        sql = "DELETE FROM candles WHERE symbol = ? AND length = ? AND start = ?"
+        self._connection.execute(sql, (symbol, length, start))
+        if candle is not None:
+            self._set_candle(symbol, length, candle)
 
     def delete_ended(self, time: int) -> None:
         """Deletes the candles that ended by `time`. Call it after all trades before that time have been removed."""

@@ -15,6 +15,7 @@ from isal.isal_zlib import crc32
 
 from raftbook.records.history import remains
 from raftbook.records.history.blocks import compress, items_in, read_fresh, rows_after, unpacked
+from raftbook.records.history.busts import busted_trades
 from raftbook.records.history.checksums import FRESH
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, log_index_of, place_of
@@ -70,7 +71,7 @@ def _page(
 def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
     """Returns the compressed totals and daily candles up to log index `index`. Empty if incomplete or too costly."""
     connection, extent = reader.connection, reader.extent
-    removal = remains.Removal(extent, index)
+    removal = remains.Removal(extent, index, busted_trades(reader.connection, reader.newest))
     if index > extent.index or not removal.is_whole or not remains.are_whole(connection, extent):
         return b""
     sql = "SELECT 1 FROM blocks WHERE last_index <= ? LIMIT 1 OFFSET ?"

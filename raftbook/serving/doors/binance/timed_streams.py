@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from raftbook.formats.json import Json
 from raftbook.market_data.candles import Candle, joined
 from raftbook.market_data.minutes import candle_of
-from raftbook.queries.markets import kept_trades, trades_known_until
+from raftbook.queries.markets import adjustment_count, kept_trades, trades_known_until
 from raftbook.queries.venue import instruments_of
 from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
@@ -205,9 +205,12 @@ class Klines(Timed):
         """The candles with trades from `_start` on. One earlier candle comes first, to supply the previous close."""
         self._last_id = 0
         """The id of the last trade in `_candles`, or 0 if they must be loaded from the history database."""
+        self._adjustment_count = adjustment_count(reads.state)
 
     async def refresh(self) -> None:
         state, now = self._reads.state, self._reads.log_time_now
+        if self._adjustment_count != adjustment_count(state):  # A bust may have changed the current candle.
+            self._adjustment_count, self._last_id = adjustment_count(state), 0
         trades, is_all = kept_trades(state, self.symbol)
         settled = trades_known_until(state, self.symbol, now - self.SETTLED_NS)
         place = bisect_right(trades, self._last_id, key=trade_id_of)

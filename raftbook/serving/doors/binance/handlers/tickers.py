@@ -13,14 +13,7 @@ from typing import Final, NamedTuple
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import average_price
 from raftbook.market_data.candles import CANDLE_INTERVALS, HOUR_NS, MINUTE_NS, Candle, interval_in
-from raftbook.queries.markets import (
-    has_broken_trades,
-    has_dropped_trades,
-    is_corrected,
-    last_price_of,
-    last_standing_trade,
-    recent_trades,
-)
+from raftbook.queries.markets import has_dropped_trades, last_price_of, recent_trades
 from raftbook.queries.venue import instruments_of
 from raftbook.records.history.questions import FindWindows, Windows
 from raftbook.serving.desk.archived_trades import latest_trades
@@ -75,13 +68,6 @@ async def _windows(reads: Reads, instruments: Sequence[Instrument], *times: int)
     def window_of(instrument: Instrument) -> _Window:
         candle, before = windows[instrument.symbol]
         last_price = last_price_of(reads.state, instrument.symbol) or 0
-        if (
-            candle
-            and is_corrected(reads.state, candle.last_trade_id)
-            and has_broken_trades(reads.state, instrument.symbol)
-        ):
-            trade = last_standing_trade(reads.state, instrument.symbol)
-            candle = candle._replace(close=last_price, last_quantity=0 if trade is None else trade.quantity)
         return _Window(candle or flat_candle(question.from_time, last_price), 0 if before is None else before.close)
 
     return window_of

@@ -1,0 +1,25 @@
+"""Finds the busted trades, which candles leave out."""
+
+from __future__ import annotations
+
+from sqlite3 import Connection
+
+from raftbook.records.history.blocks import read_block
+from raftbook.records.history.items import decode_fill_correction
+from raftbook.records.history.postings import ANYBODY, BUSTS, Postings, name_key
+from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with
+from raftbook.vocabulary.codes import FILL_CORRECTED
+from raftbook.vocabulary.event_bytes import of_kind
+from raftbook.vocabulary.types import MAX_INTEGER
+
+
+def busted_by(items: list[bytes]) -> set[int]:
+    """Returns the ids of the trades that these items bust."""
+    return {decode_fill_correction(item).trade_id for item in of_kind(items, FILL_CORRECTED)}
+
+
+def busted_trades(connection: Connection, newest: Postings, symbol: str | None = None, first: int = 0) -> set[int]:
+    """Returns the ids of the trades that the blocks from number `first` on bust. O(blocks with busts)."""
+    wanted = Wanted((ANYBODY,), None if symbol is None else {name_key(symbol)}, (BUSTS,))
+    numbers = blocks_with(connection, newest, wanted, HistoryBlocks(first, MAX_INTEGER))
+    return {trade_id for number in numbers for trade_id in busted_by(read_block(connection, number))}

@@ -1,0 +1,85 @@
+"""Candles leave out busted trades, whenever and however the history learns of the bust."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from random import Random
+
+import pytest
+
+from raftbook.market_data.candles import HOUR_NS, MINUTE_NS, SECOND_NS
+from raftbook.market_data.minutes import minutes_of
+from raftbook.records.history.items import log_index_of
+from raftbook.records.history.questions import FindCandles
+from raftbook.records.history.store import Store
+from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind
+from raftbook.vocabulary.types import DAY_NS, Side
+from tests.records.history.counted import terms, trade
+from tests.support.direct_history import answered
+
+pytestmark = pytest.mark.usefixtures("tiny_blocks")
+
+START_NS = 20_000 * DAY_NS
+SYMBOLS = ("ACME", "ACMEX")
+LENGTHS = {"1s": SECOND_NS, "1m": MINUTE_NS, "1h": HOUR_NS, "1d": DAY_NS}
+
+
+def bust(index, time, trade_id, symbol="ACME") -> bytes:
+    return encode_plain((FILL_CORRECTED, index, time, 1, symbol, trade_id, "m", 1, "a", Side.BUY, (1, 0), (5, 0), "No"))
+
+
+def market(numbers: Random, count: int):
+    """Returns one item for each log index, and the log index of the bust of each busted trade."""
+    items, busted_at, symbols, time = [], {}, [], START_NS
+    for index in range(1, count + 1):
+        time += numbers.choices([1, 20 * SECOND_NS, 25 * MINUTE_NS, 9 * HOUR_NS], [8, 8, 2, 1])[0]
+        standing = [one for one in range(1, len(symbols) + 1) if one not in busted_at]
+        if standing and numbers.random() < 0.2:
+            trade_id = numbers.choice(standing[-numbers.choice([1, 4, 100]) :])
+            busted_at[trade_id] = index
+            items.append(bust(index, time, trade_id, symbols[trade_id - 1]))
+        else:
+            symbols.append(numbers.choice(SYMBOLS))
+            items.append(trade(index, len(symbols), time=time, price=numbers.randint(1, 99), symbol=symbols[-1]))
+    return items, busted_at
+
+
+def check(store, items, busted_at, intervals=LENGTHS):
+    trades = map(decode_trade, of_kind([one for one in items if log_index_of(one) <= store.index], TRADE))
+    standing = [one for one in trades if busted_at.get(one.trade_id, 10**9) > store.index]
+    for symbol in SYMBOLS:
+        for interval in intervals:
+            found = answered(store, FindCandles(symbol, interval, 1_000)).candles
+            assert found == minutes_of(standing, LENGTHS[interval]).get(symbol, []), (symbol, interval, store.index)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_candles_equal_those_of_the_standing_trades_through_cuts_restarts_and_retention(tmp_path, seed):
+    numbers = Random(seed)
+    items, busted_at = market(numbers, 120)
+    store = Store(tmp_path / "history", is_durable=False, terms=terms())
+    while store.index < len(items):
+        end = min(len(items), store.index + numbers.randint(1, 12))
+        store.add(end, items[store.index : end])
+        check(store, items, busted_at)
+        if numbers.random() < 0.3:
+            store.cut(max(0, end - numbers.randint(1, 9)))
+            check(store, items, busted_at)
+        elif numbers.random() < 0.3:
+            while not store.is_packed:
+                store.pack()
+            store.close()
+            store = Store(tmp_path / "history", is_durable=False, terms=terms())
+    with closing(store):
+        while store.remove_oldest():
+            check(store, items, busted_at, ["1d"])
+
+
+def test_a_day_whose_first_trades_are_deleted_keeps_its_candle(tmp_path):
+    with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
+        store.add(16, [trade(index, time=START_NS + index * HOUR_NS, price=index) for index in range(1, 17)])
+        store.remove_oldest()
+        store.add(17, [bust(17, START_NS + 17 * HOUR_NS, 16)])
+        (day,), hours = (answered(store, FindCandles("ACME", name, 100)).candles for name in ("1d", "1h"))
+        assert (day.open, day.trade_count, hours[-1].close) == (1, 16, 15)
