@@ -431,3 +431,11 @@ async def test_lists_work_over_the_websocket_api_in_the_order_of_their_requests(
         canceled = await client.done("order.cancel", **client.signed(symbol="SPOT", orderId=4))
         del canceled["orderReports"]
         assert await client.done("orderList.status", **client.signed(orderListId=3)) == canceled
+
+
+async def test_the_ids_of_an_ended_list_are_refused_once_its_window_has_passed(alice, service):
+    placed = await place(alice, "otoco", listClientOrderId="grid")
+    done(await alice.ask("DELETE", "orderList", symbol="SPOT", listClientOrderId="grid"))
+    assert (await place(alice, "otoco", listClientOrderId="grid"))["orderListId"] == placed["orderListId"]
+    service.pass_time(6 * 10**9)
+    assert refused(await ask(alice, "otoco", listClientOrderId="grid")) == DUPLICATE

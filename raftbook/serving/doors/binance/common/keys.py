@@ -34,7 +34,7 @@ from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIERS, KEY_ID_PATTERN, Role
 
 MOST_AHEAD_NS: Final = 1_000_000_000
-_WINDOW_NS: Final = 5_000_000_000
+WINDOW_NS: Final = 5_000_000_000
 _LONGEST_WINDOW_NS: Final = 60_000_000_000
 _MILLISECOND_DECIMALS: Final = 6
 """Scaling milliseconds by 10**6 gives nanoseconds."""
@@ -111,7 +111,7 @@ class Signatures:
         given.pop("signature", None)
         given.pop("apiKey", None)
         window = given.pop("recvWindow", None)
-        window_ns = _WINDOW_NS if window is None else self._read_window(window)
+        window_ns = WINDOW_NS if window is None else self._read_window(window)
         text = given.pop("timestamp", None)
         if text is None:
             return now, None if window is None else now + window_ns

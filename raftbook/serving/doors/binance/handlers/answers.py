@@ -13,13 +13,14 @@ from raftbook.serving.desk.list_pasts import best_known_lists
 from raftbook.serving.desk.order_pasts import KnownOrder, best_known, known_orders
 from raftbook.serving.doors.binance.common import list_shapes, shapes
 from raftbook.serving.doors.binance.common.calls import Call
-from raftbook.serving.doors.binance.common.keys import id_of_cancel
+from raftbook.serving.doors.binance.common.errors import DUPLICATE, BinanceError
+from raftbook.serving.doors.binance.common.keys import MOST_AHEAD_NS, WINDOW_NS, id_of_cancel
 from raftbook.serving.doors.binance.handlers.account import fills
 from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import EventKind
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind
 
 
 def reason_of_end(execution: Execution, order_id: int) -> str | None:
@@ -58,12 +59,24 @@ def placed_document(
     return {**document, "preventedMatches": matches} if matches else document
 
 
+def has_ended(orders: Sequence[OrderState]) -> bool:
+    return not any(order.status in LIVE_STATUSES for order in orders)
+
+
 async def copied_documents(
     call: Call, orders: Sequence[OrderState], instrument: Instrument, *, has_fills: bool
 ) -> tuple[list[KnownOrder], list[Json]]:
-    """Answers a resent request. Returns (the orders in their current state, one JSON response for each order)."""
+    """Answers a resent request. Returns (the orders in their current state, one JSON response for each order).
+
+    Raises BinanceError if the orders have ended, and were entered more than a `recvWindow` before this request. It is
+    then likely a new order that reuses an id, as Binance allows, and its sender would count the old trades again.
+    """
     try:
-        known = await known_orders(call.reads, orders)
+        known, signer = await known_orders(call.reads, orders), call.known_signer
+        # An unchanged request may be dated up to MOST_AHEAD_NS after its own execution.
+        window_ns = WINDOW_NS if signer.not_after is None else max(signer.not_after - signer.sent_at, MOST_AHEAD_NS)
+        if has_ended(orders) and signer.sent_at > known[0].accepted_at + window_ns:
+            raise BinanceError(DUPLICATE)
         return known, [
             shapes.placed_to_json(one, await fills(call, one.order, instrument) if has_fills else None, instrument)
             for one in known

@@ -26,6 +26,7 @@ from raftbook.serving.doors.binance.handlers.account import signer_fees
 from raftbook.serving.doors.binance.handlers.answers import (
     canceled_documents,
     copied_documents,
+    has_ended,
     known_after,
     name_of_cancel,
     placed_document,
@@ -56,7 +57,7 @@ class Placement:
         is_copy = execution.is_duplicate_order
         if is_copy and self._refuses_copy:
             raise BinanceError(DUPLICATE)
-        if answer_type == "ACK":
+        if answer_type == "ACK" and not (is_copy and has_ended([order_of(execution)])):
             return acknowledged_text(execution.order_bytes(), time, instrument)
         if is_copy:
             return None
@@ -74,7 +75,8 @@ class Placement:
     async def answer_from_history(self, execution: Execution) -> bytes:
         has_fills = self._answer_type == "FULL"
         _, documents = await copied_documents(self.call, [order_of(execution)], self._instrument, has_fills=has_fills)
-        return dumps(documents[0])
+        names = shapes.ACKNOWLEDGED if self._answer_type == "ACK" else documents[0]
+        return dumps({name: documents[0][name] for name in names})
 
     @property
     def _answer_type(self) -> str:
