@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from decimal import Decimal
+from fractions import Fraction
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftbook.engine.trading.limits import instrument_of
@@ -45,7 +45,7 @@ def price_from(text: str, instrument: Instrument) -> int:
 
 
 def _units(text: str, decimals: int) -> int:
-    return int(Decimal(text).scaleb(decimals))
+    return int(Fraction(text) * 10**decimals)
 
 
 class ClientView:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal
+from fractions import Fraction
 from typing import Final, NamedTuple
 
 from raftbook.cluster.config.binance_rules import PRECISION, Filter, SymbolRules
@@ -251,7 +252,7 @@ def deposits_for(
     deposits = []
     for asset, value in values.items():
         decimals = assets[asset].decimals
-        amount = Decimal(dollars if asset in _DOLLARS else f"{dollars / value:.2g}")
+        amount = Fraction(dollars if asset in _DOLLARS else f"{dollars / value:.2g}")
         units = max(1, min(int(amount * 10**decimals), MAX_INTEGER // 8))
         deposits.append(Deposit(account, asset, Number(units, decimals).in_lowest_terms(), f"play-money-{asset}"))
     return deposits

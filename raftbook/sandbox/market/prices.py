@@ -8,10 +8,12 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Mapping
 from decimal import Decimal
+from fractions import Fraction
 from random import Random
 from typing import Final, NamedTuple
 
 from raftbook.errors import ProblemError
+from raftbook.formats.json import decimal_text
 from raftbook.sandbox.market.markets import CURRENCIES, Pair, Values, fit_values
 from raftbook.vocabulary.commands import AddInstrument
 
@@ -83,14 +85,19 @@ class Prices:
 
 def checked_price(price: Decimal, instrument: AddInstrument, first_price: float) -> float:
     """Validates a target price from the user, and returns it. Raises a 400 error if it is out of range or off tick."""
-    tick = Decimal(instrument.tick_size.mantissa).scaleb(-instrument.tick_size.decimals)
+    step, decimals = instrument.tick_size
+    tick = Fraction(step, 10**decimals)  # Arithmetic with Decimal would depend on the calling program's context.
+
+    def on_tick(number: float | Decimal) -> str:
+        return decimal_text(round(Fraction(number) / tick) * step, decimals)
+
     lowest, highest = max(float(tick), first_price / _WIDEST_MOVE), first_price * _WIDEST_MOVE
     if not (price.is_finite() and lowest <= float(price) <= highest):
-        limits = " to ".join(f"{round(limit / float(tick)) * tick:f}" for limit in (lowest, highest))
+        limits = f"{on_tick(lowest)} to {on_tick(highest)}"
         raise ProblemError(400, "malformed", f"price: give one from {limits} for {instrument.symbol}")
-    if price % tick:
-        nearest = (price / tick).to_integral_value() * tick
-        detail = f"price: {instrument.symbol} has a tick of {tick:f}; give a multiple of it, such as {nearest:f}"
+    if Fraction(price) % tick:
+        advice = f"give a multiple of it, such as {on_tick(price)}"
+        detail = f"price: {instrument.symbol} has a tick of {decimal_text(step, decimals)}; {advice}"
         raise ProblemError(400, "malformed", detail)
     return float(price)
 
