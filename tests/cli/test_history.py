@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from raftbook.client import RaftbookClient, Table, connect
-from raftbook.errors import UnreachableError
+from raftbook.errors import ProblemError, UnreachableError
 from tests.support.money import MONEY
 
 pytestmark = [pytest.mark.system, pytest.mark.xdist_group("history commands")]
@@ -227,13 +227,12 @@ def test_an_export_to_dev_stdout_appends_without_truncating_the_redirected_file(
     assert "complete_from" not in file.read_text()
 
 
-def test_account_value_warns_if_an_unknown_account_is_named_like_an_asset(url, caplog):
+def test_account_value_refuses_an_unknown_account_that_is_named_like_an_asset_or_a_symbol(url):
     with connect(url) as client:
         client.submit_many(MONEY)
-        assert "warning" not in client.account_value("nobody", "USD")
-        for name in ("USD", "usd"):
-            warning = client.account_value(name, "USD")["warning"]
-            assert warning.endswith('pass asset="USD"')
-            assert f"account_value({name!r}): {warning}" in caplog.messages
+        assert Decimal(client.account_value("nobody", "USD")["value"]) == 0
+        for name, advice in (("USD", 'pass asset="USD"'), ("usd", 'pass asset="USD"'), ("SPOT", "is a symbol")):
+            with pytest.raises(ProblemError, match=advice):
+                client.account_value(name, "USD")
         client.submit({"op": "deposit", "account": "USD", "asset": "USD", "amount": "1", "reference": "own"})
-        assert "warning" not in client.account_value("USD", "USD")
+        assert Decimal(client.account_value("USD", "USD")["value"]) == 1

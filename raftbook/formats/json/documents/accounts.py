@@ -175,7 +175,7 @@ class AccountValue(TypedDict):
     read the ranking. Nodes before 0.12.0 send none of these four.
 
     Since 0.13.0, `omits_contracts` says whether `settled` leaves out any of this account's trades.
-    `warning` is set if the account is unknown and is named like an asset.
+    Only nodes of 0.13.0 send a `warning`.
     """
 
     account: AccountName
