@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
@@ -14,7 +14,7 @@ import typer
 
 from cli.common import options
 from cli.display.errors import ExitCode, WrongUsageError, tell
-from cli.display.output import OutputFormat, error_console, print_result, progress_bar, wants_table, write_lines
+from cli.display.output import OutputFormat, print_result, progress_bar, spinner, wants_table, write_lines
 from cli.display.render import BALANCES, event_line, ladder
 from cli.display.tables import Cell, Column, FittingTable, Json, facts, utc_time
 from raftbook.errors import NotHeldError, RaftbookError
@@ -190,7 +190,7 @@ def _opened(data_dir: Path) -> Iterator[StoredNode]:
     from raftbook.basics.garbage_collector import tune_garbage_collector
     from raftbook.cluster.offline import StoredNode
 
-    with error_console().status(f"reading the log in {data_dir}") if sys.stderr.isatty() else nullcontext():
+    with spinner(f"reading the log in {data_dir}"):
         node = StoredNode.open(data_dir)
     tune_garbage_collector()
     with node:

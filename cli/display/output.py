@@ -5,7 +5,7 @@ from __future__ import annotations
 import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from enum import StrEnum
 from io import TextIOWrapper
 from typing import TYPE_CHECKING, Final, TextIO, TypeVar
@@ -100,16 +100,26 @@ def print_result(
 
 
 def console() -> Console:
-    """A console on standard output. In a pipe it does not wrap: a table is as wide as its content."""
+    """A console on standard output. In a pipe it does not wrap: a table is as wide as its content.
+
+    Both consoles print text as it is, since it may be a user's. For a style, use rich's `Text`.
+    """
     from rich.console import Console
 
-    return Console(width=None if sys.stdout.isatty() else 240, highlight=False)
+    return Console(width=None if sys.stdout.isatty() else 240, highlight=False, markup=False, emoji=False)
 
 
 def error_console() -> Console:
     from rich.console import Console
 
-    return Console(stderr=True, highlight=False)
+    return Console(stderr=True, highlight=False, markup=False, emoji=False)
+
+
+def spinner(what: str) -> AbstractContextManager[object]:
+    """Shows what is going on, if standard error is a terminal."""
+    from rich.text import Text
+
+    return error_console().status(Text(what)) if sys.stderr.isatty() else nullcontext()
 
 
 @contextmanager
@@ -127,7 +137,8 @@ def progress_bar(what: str, total: int | None) -> Iterator[Callable[[], None]]:
             left = f", {(task.total - task.completed) / per_s:,.0f} s left" if task.total and per_s else ""
             return Text(f"{per_s:,.0f}/s{left}")
 
-    with Progress(TextColumn(what), BarColumn(), MofNCompleteColumn(), Rate(), console=error_console()) as progress:
+    title = TextColumn("{task.description}", markup=False)
+    with Progress(title, BarColumn(), MofNCompleteColumn(), Rate(), console=error_console()) as progress:
         progress.add_task(what, total=total)
         (task,) = progress.tasks
 

@@ -11,7 +11,8 @@ from rich.console import Console
 
 from cli.common.diagnosis import advice
 from cli.display import render
-from cli.display.tables import FittingTable, utc_time
+from cli.display.output import console, error_console, spinner
+from cli.display.tables import FittingTable, facts, utc_time
 from raftbook.client.verification import NodeDigests, judge
 
 table_of = partial(FittingTable, None)
@@ -391,3 +392,12 @@ class TestInNarrowTerminals:
         *table, hidden = drawn(table_of(render.ORDERS, [{**ORDER, "client_order_id": "f" * 32}]), 110)
         assert "filled" in "".join(table)
         assert "client order id" in hidden
+
+
+@pytest.mark.parametrize("text", ["desk:a:1", "data[old]", "[/b]"])
+def test_a_users_text_in_a_title_or_beside_a_spinner_is_not_read_as_markup(capsys, monkeypatch, text):
+    for screen in console(), error_console():
+        screen.print(facts(text, {"a long enough name": "and a value"}))
+    assert all(text in printed for printed in capsys.readouterr())
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    assert spinner(text).renderable.text.plain == text
