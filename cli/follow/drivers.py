@@ -148,6 +148,9 @@ class Sqlite:
         try:
             if self._connection is None:
                 self._check_rights()
+                # A new copy is for its owner alone. SQLite reports why a file cannot be made.
+                with contextlib.suppress(OSError):
+                    os.close(os.open(os.path.realpath(self.name), os.O_CREAT | os.O_EXCL, 0o600))
                 self._connection = sqlite3.connect(self.name, timeout=_LOCK_S, isolation_level=None)
             with self._connection:
                 self._connection.execute("BEGIN IMMEDIATE")

@@ -7,7 +7,10 @@ from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster_file import dumps, load_config
 from raftbook.cluster.replication.network.binding import encode_cluster_id
+from raftbook.vocabulary.commands import RaiseLevel
+from raftbook.vocabulary.types import Role
 from tests.cluster.offline.written_node import ACME, WrittenNode, write_config, write_history
+from tests.support.api_keys import creation_of, key_of
 
 pytestmark = pytest.mark.system
 
@@ -27,14 +30,14 @@ def node(tmp_path):
 @pytest.fixture
 def backup(raftbook, tmp_path):
     where = ("--config", write_config(tmp_path / "three.toml"), "--id", "n1", "--data-dir", str(tmp_path))
-    return lambda output: raftbook("backup", str(tmp_path / "copy"), *where, "-o", output)
+    return lambda output, *more: raftbook("backup", str(tmp_path / "copy"), *where, "-o", output, *more)
 
 
 def test_a_backup_replays_to_the_digest_that_was_printed(node, backup, raftbook):
     write_history(node, 11)
     made = backup("json")
-    assert (made.exit_code, made.json["is_up_to_date"]) == (0, False)
-    assert "could not ask the cluster how far its log is (no answer came from n2 or n3)" in made.stderr
+    assert (made.exit_code, made.json["is_up_to_date"]) == (1, False)
+    assert "No majority has confirmed the log (no answer came from n2 or n3)" in made.stderr
     assert (made.json["node"], made.json["log_index"], made.json["digest"]) == ("n1", 11, node.digests[11])
     replayed = raftbook("log", "replay", "--data-dir", made.json["folder"], "-o", "json")
     assert (replayed.exit_code, replayed.json["digest"]) == (0, node.digests[11])
@@ -44,13 +47,31 @@ def test_a_backup_replays_to_the_digest_that_was_printed(node, backup, raftbook)
 
 
 @pytest.mark.parametrize(("index", "words"), [(None, "the node has no history"), (3, "entries 4 to 6 are missing")])
-def test_backup_warns_if_the_history_is_missing_or_incomplete(node, backup, index, words):
+@pytest.mark.parametrize("accepted", [("unconfirmed",), ("gaps",), ("unconfirmed", "damage"), ("unconfirmed", "gaps")])
+def test_a_backup_with_gaps_exits_with_0_only_if_each_flaw_is_accepted(node, backup, index, words, accepted):
     if index is not None:
         write_history(node, index)
-    made = backup("table")
-    assert made.exit_code == 0
+    made = backup("table", *(f"--accept={flaw}" for flaw in accepted))
+    assert made.exit_code == (accepted != ("unconfirmed", "gaps"))
     assert words in made.stdout
-    assert "history is incomplete" in made.stderr
+    assert ("--accept gaps" in made.stderr) == ("gaps" not in accepted)
+
+
+def test_accepting_gaps_does_not_accept_a_damaged_history(node, backup):
+    write_history(node, 11)
+    with (node.folder / "history/history.sqlite").open("r+b") as file:
+        file.seek(-4096, 2)
+        file.write(b"\xff" * 4096)
+    made = backup("json", "--accept=unconfirmed", "--accept=gaps")
+    assert (made.exit_code, made.json["history"]["is_damaged"], "--accept damage" in made.stderr) == (1, True, True)
+
+
+@pytest.mark.parametrize("role", [Role.ADMIN, Role.TRADE])
+def test_a_practice_restore_requires_keys_if_the_backup_has_an_admin_key(node, backup, raftbook, tmp_path, role):
+    node.enter(RaiseLevel(2))
+    node.enter(creation_of(key_of(role, "someone1"), "*"))
+    raftbook("restore", backup("json").json["folder"], "--practice", "--data-dir", str(tmp_path / "practice"))
+    assert load_config(tmp_path / "practice/n1.toml", {}).security.require_keys == (role is Role.ADMIN)
 
 
 def test_restore_needs_exactly_one_of_practice_and_same_cluster(raftbook):

@@ -202,7 +202,8 @@ async def test_a_backup_taken_during_a_payout_restores_and_pays_each_account_onc
     cluster, backup = make_cluster(), str(tmp_path / "backup")
     cluster.folder.mkdir()
     config = write_config(tmp_path / "three.toml")
-    await done(cluster, "backup", backup, "--config", config, "--id", "n1", "--data-dir", str(tmp_path))
+    flaws = "--accept=unconfirmed", "--accept=gaps"
+    await done(cluster, "backup", backup, "--config", config, "--id", "n1", "--data-dir", str(tmp_path), *flaws)
     dumped = (await run(cluster, "log", "dump", "--data-dir", backup)).stdout
     assert all(words in dumped for words in ('"price":"-20"', '"time_zone":"Europe/Berlin"', '"op":"settle"'))
     # POWER has 9,000. Of the holders of RAIN, bob and 999 others are paid.

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import os
-import sys
-from contextlib import nullcontext
+from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -13,8 +12,8 @@ import typer
 from cli.commands.operating.consequences import OF_NEW_CLUSTER_ID
 from cli.commands.operating.node import ConfigFile, DataDir, OptionalNodeId, only_node
 from cli.common import completion, options
-from cli.display.errors import WrongUsageError, start_command, tell
-from cli.display.output import error_console, print_result
+from cli.display.errors import ExitCode, WrongUsageError, start_command, tell
+from cli.display.output import print_result, spinner
 from cli.display.tables import facts, utc_time
 from raftbook.basics.durable_files import write_whole
 from raftbook.errors import DataFolderError, StorageError
@@ -30,12 +29,24 @@ app = typer.Typer()
 PRACTICE_FOLDER: Final = Path("practice")
 
 
+class Flaw(StrEnum):
+    """What a backup may lack."""
+
+    GAPS = "gaps"
+    DAMAGE = "damage"
+    UNCONFIRMED = "unconfirmed"
+
+
 @app.command()
 def backup(
     folder: Annotated[Path, typer.Argument(metavar="DIR", help="A new or empty folder for the copy.")],
     config: ConfigFile,
     node_id: OptionalNodeId = None,
     data_dir: DataDir = None,
+    accept: Annotated[
+        list[Flaw] | None,
+        options.text("--accept", "FLAW", "Exit with 0 despite gaps, damage or unconfirmed. Repeatable.", default=...),
+    ] = None,
     output: options.Output = None,
 ) -> None:
     """Copies the log, snapshots and history of a node, and checks the copy.
@@ -44,7 +55,7 @@ def backup(
     `raftbook log` reads DIR like the folder of a node.
 
     It refuses to back up a node whose log is behind the other nodes'.
-    If the others do not answer, it makes the backup with a warning.
+    If the history has gaps or damage, or no majority confirms the log, it writes the backup, but exits with 1.
     """
     import msgspec
 
@@ -64,7 +75,7 @@ def backup(
         return progress.commit_index
 
     tune_garbage_collector()
-    with error_console().status(f"copying and checking {source}") if sys.stderr.isatty() else nullcontext():
+    with spinner(f"copying and checking {source}"):
         manifest = create_backup(source, folder, loaded.cluster.name, node_id, ask_cluster)
     checked = manifest.checked
     size_bytes = sum(file.size_bytes for file in manifest.files.values())
@@ -81,20 +92,30 @@ def backup(
     }
     document = {**found, **msgspec.to_builtins(checked), "size_bytes": size_bytes}
     document |= {"compared_with": progress.asked, "is_up_to_date": progress.doubt is None}
-    verdict = "is checked" if progress.doubt is None else "is readable, but may lack the newest entries"
+    flaws = _flaws(checked, progress.doubt)
+    verdict = "is readable, but may lack data" if flaws else "is checked"
     print_result(document, output, lambda _: facts(f"the backup in {folder} {verdict}", rows))
-    if progress.doubt is not None:
-        tell(
-            f"warning: could not ask the cluster how far its log is ({progress.doubt}), so the backup may lack "
-            f"accepted orders after entry {checked.log_index:,}; make another one while a majority of the nodes runs"
+    if faults := [f"{text}. To accept this, add --accept {flaw}" for flaw, text in flaws if flaw not in (accept or ())]:
+        tell("\n".join([*faults, "Keep your older backups."]))
+        raise typer.Exit(ExitCode.FAILED)
+
+
+def _flaws(checked: Checked, doubt: str | None) -> list[tuple[Flaw, str]]:
+    """Returns what the backup may lack, each with a sentence that says what to do."""
+    history, flaws = checked.history, []
+    if doubt is not None:
+        text = (
+            f"No majority has confirmed the log ({doubt}), so the backup may lack accepted orders after entry "
+            f"{checked.log_index:,}; make another one while a majority of the nodes runs"
         )
-    if checked.history is not None and checked.history.is_damaged:
-        tell(
-            f"warning: the backup's history is {_history_text(checked)}; keep your older backups, check the disk of "
-            f"{node_id}, and back up another node if there is one"
-        )
-    elif checked.history is None or checked.history.gaps:
-        tell(f"the backup's history is incomplete, as that of {node_id} is; back up another node, or try again later")
+        flaws.append((Flaw.UNCONFIRMED, text))
+    if history is not None and history.is_damaged:
+        text = f"The history is {_history_text(checked)}; check the disk of {checked.node}, and back up another node"
+        flaws.append((Flaw.DAMAGE, text))
+    elif history is None or history.gaps:
+        text = f"The history is incomplete, as that of {checked.node} is; back up another node, or try again later"
+        flaws.append((Flaw.GAPS, text))
+    return flaws
 
 
 @app.command()
@@ -149,7 +170,7 @@ def restore(
     tune_garbage_collector()
     if same_cluster:
         tell(OF_NEW_CLUSTER_ID)
-    with error_console().status(f"checking and restoring {folder}") if sys.stderr.isatty() else nullcontext():
+    with spinner(f"checking and restoring {folder}"):
         source = Backup.open(folder)
         checked = source.manifest.checked
         node_id = node_id or checked.node
@@ -180,7 +201,8 @@ def restore(
         f"History: {_history_text(checked)}.\n"
         "An API key that was revoked after that time works again, until you revoke it again.\n"
         f"The cluster has the new id {restored.cluster_id}.\n{_advice(restored, node_id)}\n"
-        f"Start the node, which answers at {found['url']}:\n  {found['next']}"
+        + ("It needs the API keys of the backup.\n" if practice and loaded.security.require_keys else "")
+        + f"Start the node, which answers at {found['url']}:\n  {found['next']}"
     )
     print_result(found, output, lambda _: told)
 
@@ -196,15 +218,18 @@ def _advice(restored: Restored, node_id: str) -> str:
 def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir: Path) -> Config:
     """Returns the configuration of a practice cluster: one node on free loopback ports, without TLS.
 
-    It copies the limits and `require_keys` from `live`.
+    It copies the limits and `require_keys` from `live`. Without `live`, it requires keys if the backup has an admin's.
     """
     from msgspec.structs import replace
 
     from raftbook.basics.listening import free_ports
     from raftbook.cluster.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
     from raftbook.cluster.config.cluster_file import FOUNDING
+    from raftbook.vocabulary.types import Role
 
-    live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=())
+    keys = source.state.exchange.api_keys.records.values()
+    security = SecurityConfig(require_keys=any(key.role is Role.ADMIN for key in keys))
+    live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=(), security=security)
     addresses = [address for node in source.members.values() for address in (node.peer_address, node.api_address)]
     addresses += [address for node in live.nodes for address in (node.peer_address, node.api_address)]
     peer, api = free_ports(2, besides={int(address.rpartition(":")[2]) for address in addresses})
