@@ -56,7 +56,20 @@ def test_a_schedule_can_be_set_given_an_end_time_resumed_after_a_halt_and_remove
     assert {need["reason"] for need in documents(run("instrument attention"))[0]} == {"halted"}
     resumed = [report["events"][-1] for report in documents(run("instrument resume --all"))]
     assert {event["symbol"]: event["status"] for event in resumed} == {"ACME": "closed", "POWER": "trading"}
-    assert "no longer ends at 2030-01-01" in run("instrument schedule ACME --remove").stderr
+
+    def schedule_after(options):
+        run(f"instrument schedule ACME {options}")
+        return documents(run("instrument schedule ACME"))[0].get("schedule", {})
+
+    with_end = schedule_after("--file hours.toml")
+    assert with_end.pop("end_time") == 1893456000 * 10**9
+    assert schedule_after("--remove-end-time") == with_end
+    assert (
+        "leave one of them out"
+        in run("instrument schedule ACME --remove-end-time --end-time 2030-01-01T00:00Z", 2).stderr
+    )
+    assert "end_time" in schedule_after("--end-time 2030-01-01T00:00:00Z")
+    assert schedule_after("--remove") == {}
 
     (tmp_path / "hours.toml").write_text(HOURS.replace("17:30", "05:30"))
     assert "passes midnight, from 09:00 to 05:30" in run("instrument schedule ACME --file hours.toml").stderr
