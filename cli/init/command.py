@@ -184,6 +184,7 @@ def _write(venue: Venue, files: Mapping[str, str]) -> None:
             certificates.init(now=now, days=AUTHORITY_DAYS)
             for node in venue.nodes:
                 certificates.new_node(node.id, node.client_hosts, now=now, days=LEAF_DAYS)
+            certificates.for_phones()
         for name, text in files.items():
             path = folder / name
             path.touch(0o600, exist_ok=False)

@@ -22,6 +22,7 @@ from raftbook.errors import CertificateError
 from raftbook.security import certificates
 from raftbook.security.certificates import AUTHORITY_NAME, Issued, Kind
 
+PHONES_NAME: Final = "phones.crt"
 MAX_FILE_BYTES: Final = 1 << 20
 _KEY_MODE: Final = 0o600
 _CERTIFICATE_MODE: Final = 0o644
@@ -81,6 +82,17 @@ class CertificateFolder:
         issued = certificates.new_client_certificate(self.authority(), name, now=now, days=days)
         self._check_new(name)
         return self._write_new(name, issued)
+
+    def for_phones(self) -> Written:
+        """Writes the CA's certificate for people to install, which is valid only for the nodes in this folder."""
+        authority, file = self.authority(), self.path / PHONES_NAME
+        found = [read_certificates(one, remedy="move it out of the folder")[0] for one in self.certificate_files()]
+        nodes = [one for one in found if certificates.kind_of(one) is Kind.NODE]
+        nodes = [one for one in nodes if certificates.is_signed_by(one, [authority.certificate])]
+        if not nodes:
+            raise CertificateError(f"{self.path} has no certificate of a node; run {self.command('node', 'ID')} first")
+        _replace(file, limited := certificates.limited_authority(authority, nodes))
+        return Written(limited, file, self.key_file(AUTHORITY_NAME))
 
     def keep(self, name: str, issued: Issued, authority: x509.Certificate) -> None:
         """Writes a certificate that another machine has signed, with its key and the CA's certificate."""
@@ -176,7 +188,12 @@ def read_authority(certificate_file: Path, key_file: Path, *, remedy: str) -> Is
         raise CertificateError(
             f"{certificate_file}: it is not a CA, or {key_file} is not its key; put both files of the same CA there"
         )
-    return Issued(certificate, key)
+    if not certificates.can_issue(authority := Issued(certificate, key)):
+        raise CertificateError(
+            f"{certificate_file}: raftbook signs only with a CA that has an ECDSA or RSA key, and a subject key "
+            "identifier; make the certificates with that CA's own tools, or create a CA with `raftbook certs init`"
+        )
+    return authority
 
 
 def read_certificates(file: Path, *, remedy: str) -> list[x509.Certificate]:

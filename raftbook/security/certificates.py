@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeVar
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes, CertificatePublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
@@ -38,6 +38,11 @@ LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
 NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", re.ASCII)
 NODE_ID_PATTERN: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,31}", re.ASCII)
+
+_PRIVATE_NETWORKS: Final = (
+    *("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "127.0.0.0/8"),
+    *("fc00::/7", "::1/128"),
+)
 
 _CLOCK_SKEW: Final = timedelta(hours=1)
 """Certificates are backdated by this much, because the clocks of some machines are slow."""
@@ -70,6 +75,27 @@ def new_authority(*, now: datetime, days: int = AUTHORITY_DAYS) -> Issued:
     key = new_key()
     subject = _subject(AUTHORITY_SUBJECT)
     return Issued(_certificate(Kind.AUTHORITY, subject, key.public_key(), None, key, now=now, days=days), key)
+
+
+def limited_authority(authority: Issued, nodes: Iterable[x509.Certificate]) -> x509.Certificate:
+    """Returns a second certificate of the CA, for people to install. It has the same key and the same validity.
+
+    It vouches only for servers, and only for the names of `nodes` and for private addresses (RFC 5280, 4.2.1.10).
+    """
+    own, permitted = authority.certificate, [x509.IPAddress(ipaddress.ip_network(one)) for one in _PRIVATE_NETWORKS]
+    names = dict.fromkeys(name for node in nodes for name in node_names(common_name(node), hosts_of(node)))
+    assert names, "without a permitted name, all names would be permitted"
+    of_nodes = [
+        x509.IPAddress(ipaddress.ip_network(name.value)) if isinstance(name, x509.IPAddress) else name for name in names
+    ]
+    validity = own.not_valid_before_utc, own.not_valid_after_utc
+    serial = x509.random_serial_number()
+    return (
+        x509.CertificateBuilder(own.subject, own.subject, own.public_key(), serial, *validity, [*own.extensions])
+        .add_extension(x509.NameConstraints([*of_nodes, *permitted], None), critical=True)
+        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+        .sign(authority.key, hashes.SHA256())
+    )
 
 
 def new_node_certificate(
@@ -171,6 +197,12 @@ def names_host(certificate: x509.Certificate, host: str) -> bool:
         wildcard = "*." + host.lower().partition(".")[2]
         return any(name.lower() in (host.lower(), wildcard) for name in dns_names(certificate))
     return address in hosts_of(certificate)
+
+
+def can_issue(authority: Issued) -> bool:
+    """Whether this module can sign with the CA. It needs an ECDSA or RSA key, and a key identifier."""
+    has_identifier = _extension(authority.certificate, x509.SubjectKeyIdentifier) is not None
+    return has_identifier and isinstance(authority.key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey)
 
 
 def serves_as_node(certificate: x509.Certificate) -> bool:

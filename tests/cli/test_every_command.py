@@ -81,6 +81,7 @@ ALONE = {
     "certs init": ("--folder", "certs"),
     "certs node": ("n1", "--folder", "certs"),
     "certs client": ("alice", "--folder", "certs"),
+    "certs phones": ("--folder", "certs"),
     "certs show": ("--folder", "certs"),
     "certs renew": ("n1", "--folder", "certs"),
     "log dump": ("--data-dir", "n1"),

@@ -56,6 +56,7 @@ def test_a_new_venue_copies_the_markets_of_its_template_but_not_the_traders_depo
 def test_secrets_are_only_in_files_that_others_cannot_read(tmp_path):
     shown = init(tmp_path, f"--from prediction {THREE} -o table").stdout
     assert [file.stat().st_mode & 0o777 for file in tmp_path.rglob("*.key")] == [0o600] * 6
+    assert (tmp_path / "certs/phones.crt").exists()
     assert not re.search("rb_(admin|trade)_", shown + (tmp_path / "raftbook.toml").read_text())
     keys = config_in(tmp_path).keys
     assert [(key.role.label, key.accounts) for key in keys] == [("admin", ("*",)), ("trade", ("maker",))]

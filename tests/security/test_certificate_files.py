@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
+import ssl
 import stat
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from cryptography.hazmat.primitives import serialization
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
 from typer.testing import CliRunner
 
 from cli.main import app
@@ -326,3 +330,55 @@ def test_an_encrypted_client_key_is_refused_without_a_password_prompt(tmp_path: 
     encrypt_the_key(folder)
     with pytest.raises(CertificateError, match="is encrypted"):
         client_context(folder.certificate_file("ca"), folder.certificate_file("n1"), folder.key_file("n1"))
+
+
+def is_trusted(ca_file: Path, folder: CertificateFolder, node_id: str, host: str) -> bool:
+    """Whether OpenSSL accepts the node's certificate for `host`."""
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    serving.load_cert_chain(folder.certificate_file(node_id), folder.key_file(node_id))
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server = serving.wrap_bio(there, back, server_side=True)
+    client = ssl.create_default_context(cafile=ca_file).wrap_bio(back, there, server_hostname=host)
+    for side in client, server:
+        with contextlib.suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    try:
+        client.do_handshake()
+    except ssl.SSLCertVerificationError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize(
+    ("host", "is_valid"),
+    [
+        *(("game.example.edu", True), ("203.0.113.7", True), ("192.168.7.7", True), ("fd00::7", True)),
+        *(("bank.example.edu", False), ("203.0.113.8", False), ("2001:db8::7", False)),
+    ],
+)
+def test_the_file_for_phones_vouches_only_for_the_venues_names_and_private_addresses(tmp_path, host, is_valid):
+    folder, where = CertificateFolder(tmp_path), ("--folder", str(tmp_path))
+    run("init", *where)
+    assert "has no certificate of a node" in refusal("phones", *where)
+    run("node", "n1", "--host", "game.example.edu", "--host", "203.0.113.7", *where)
+    (made,) = run("phones", *where)
+    run("renew", "n1", "--host", host, *where)
+    assert is_trusted(folder.certificate_file("ca"), folder, "n1", host)
+    assert is_trusted(made["file"], folder, "n1", host) == is_valid
+
+
+@pytest.mark.parametrize("lacks", ["a known kind of key", "a key identifier"])
+def test_a_ca_that_we_cannot_sign_with_gets_a_plain_refusal(tmp_path, lacks):
+    is_ours = lacks == "a key identifier"
+    key, name = (
+        certificates.new_key() if is_ours else ed25519.Ed25519PrivateKey.generate(),
+        x509.Name.from_rfc4514_string("CN=firm"),
+    )
+    made = x509.CertificateBuilder(name, name, key.public_key(), 1, NOW, NOW + timedelta(3000))
+    made = made.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+    if not is_ours:
+        made = made.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    CertificateFolder(tmp_path)._write_new(
+        "ca", certificates.Issued(made.sign(key, hashes.SHA256() if is_ours else None), key)
+    )
+    assert "with that CA's own tools" in refusal("node", "n1", "--folder", str(tmp_path))

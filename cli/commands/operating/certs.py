@@ -86,6 +86,17 @@ def client(
 
 
 @app.command()
+def phones(folder: Folder = DEFAULT_FOLDER, output: options.Output = None) -> None:
+    """Writes phones.crt, which people install instead of ca.pem.
+
+    It is valid only for private addresses, and for the names of the nodes' certificates in the folder.
+    """
+    from raftbook.security.certificate_files import CertificateFolder
+
+    _tell([CertificateFolder(folder).for_phones()], output, "next: let people install this file, and no other")
+
+
+@app.command()
 def renew(
     names: list[str] = typer.Argument(metavar="NAME…", help="What to renew: node ids, client names, or `ca`."),
     folder: Folder = DEFAULT_FOLDER,
