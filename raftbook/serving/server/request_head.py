@@ -39,6 +39,12 @@ class RequestHead:
     def without(self, name: bytes) -> RequestHead:
         return RequestHead(self.method, self.target, self.version, [field for field in self.fields if field[0] != name])
 
+    def handshake(self) -> RequestHead:
+        """Returns only what the handshake of a WebSocket depends on. `websockets` takes no line of over 8 kB."""
+        names = (b"connection", b"upgrade", b"content-length", b"transfer-encoding")
+        fields = [field for field in self.fields if field[0] in names or field[0].startswith(b"sec-websocket-")]
+        return RequestHead(self.method, b"/", self.version, fields)
+
     def to_bytes(self) -> bytes:
         first = b"%s %s HTTP/%s" % (self.method.encode(), self.target, self.version.encode())
         return b"\r\n".join([first, *[b"%s: %s" % field for field in self.fields], b"", b""])

@@ -438,9 +438,22 @@ async def test_invalid_frames_never_raise_an_exception_in_the_event_loop(frames)
 
 
 @pytest.mark.parametrize(
-    "fields", [b"".join(b"a%d: b\r\n" % number for number in range(140)), b"a: " + b"b" * 9_000 + b"\r\n"]
+    "head",
+    [
+        UPGRADE + b"".join(b"a%d: b\r\n" % number for number in range(140)),
+        UPGRADE + b"Cookie: a=" + b"b" * 20_000 + b"\r\n",
+        UPGRADE.replace(b" HTTP/", b"?" + b"&" * 20_000 + b" HTTP/"),
+    ],
+    ids=["many fields", "a long cookie", "a long address"],
 )
-async def test_a_handshake_that_only_the_websocket_parser_rejects_gets_400(fields):
+async def test_a_handshake_may_be_as_large_as_any_other_header(head):
+    async with serving() as (_, address), connection(address) as (reader, writer):
+        writer.write(head + b"\r\n")
+        assert (await reader.readline()).startswith(b"HTTP/1.1 101")
+
+
+async def test_a_handshake_that_only_the_websocket_parser_rejects_gets_400():
+    fields = b"Sec-WebSocket-Protocol: " + b"b" * 9_000 + b"\r\n"
     async with faults_of_the_loop() as faults, serving() as (server, address):
         assert await answer_to(address, UPGRADE + fields + b"\r\n") == (400, "malformed_request")
         await until(lambda: not server.server_state.connections)
