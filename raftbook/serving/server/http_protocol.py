@@ -555,10 +555,7 @@ class Exchange:
         if self._is_chunked and not self.is_head:
             chunk = b"%x\r\n%b\r\n" % (len(body), body) if body else b""
             body = chunk if message.get("more_body", False) else chunk + b"0\r\n\r\n"
-        if body:
-            self._connection.transport.writelines((self._head, body))
-        else:  # From Python 3.12 on, asyncio's `writelines` may wait for ever to send an empty last piece.
-            self._connection.transport.write(self._head)
+        self._connection.transport.write(self._head + body)  # One write makes one TLS record.
         self._head = b""
         if self._unwritten_bytes is not None:
             self._unwritten_bytes -= len(body)
