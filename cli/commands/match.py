@@ -35,6 +35,7 @@ def match(
     strict: bool = options.flag("--strict", "Exit with 1 if a line cannot be read."),
     sheet: str | None = options.text("--sheet", "NAME", "The sheet to read, if the input is a workbook."),
     named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column, as in price=Bid."),
+    allow_doubtful: bool = options.flag("--allow-doubtful", "Also run doubtful rows, such as with an empty account."),
     output: options.Output = None,
 ) -> None:
     """Runs commands from a file or standard input through the matching engine and prints the events.
@@ -67,6 +68,7 @@ def match(
         is_replay=True,
         sheet=sheet,
         columns=named or (),
+        allows_doubtful=allow_doubtful,
     )
     write = _table_writer() if wants_table(output) else lambda values: write_lines(map(dumps, values))
     write(matcher.instrument_events)
@@ -77,7 +79,7 @@ def match(
         raise WrongUsageError(f"{file.name if file else 'standard input'}: {error}") from error
     if book:
         write([matcher.book(symbol) for symbol in matcher.exchange.instruments])
-    for note in reader.notes:
+    for note in (*reader.notes, *matcher.notes()):
         tell(note)
     if matcher.refused:
         count, first = len(matcher.refused), matcher.refused[0]

@@ -15,7 +15,7 @@ import stat
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -33,17 +33,20 @@ from cli.display.output import OutputFormat, print_json, progress_bar, wants_tab
 from cli.display.render import report_line
 from cli.display.spreadsheet import report_writer
 from cli.files.order_file import (
-    MADE_ID_PREFIX,
     FileCommand,
+    FileOptions,
     OrderFile,
     lines_of_file,
     lines_of_pipe,
     read_command,
     share_id,
 )
+from cli.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
+from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.systems import state_folder
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
+from raftbook.client.pipelining import MAY_BE_OWN_COPY, retried
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.formats.json import value_of_field
 from raftbook.formats.order_files import Line
@@ -56,8 +59,6 @@ if TYPE_CHECKING:
 STDIN: Final = "-"
 SYMBOLS_NAMED: Final = 3
 """The summary of a run explains at most this many unknown symbols."""
-RANGES_NAMED: Final = 20
-"""The warning about duplicate orders lists at most this many ranges of line numbers."""
 MEMORY_BYTES: Final = 1 << 24
 """Up to this size, the commands of a file wait in memory until they are sent; above it, in a temporary file."""
 ROW_VALID_FOR_S: Final = 60
@@ -67,23 +68,13 @@ ACCOUNT_RETRY_S: Final = 60.0
 _DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend", "refund_question")
 
 
-def submit_file(
-    file: str,
-    *,
-    access: Access,
-    output: OutputFormat | None,
-    batch: str | None,
-    from_line: int,
-    sheet: str | None = None,
-    columns: Sequence[str] = (),
-) -> None:
-    """Submits the commands in `file` ("-" is standard input) from `from_line` on. Exits with 1 on any refusal.
+def submit_file(file: str, options: FileOptions, *, access: Access, output: OutputFormat | None) -> None:
+    """Submits the commands in `file` ("-" is standard input). Exits with 1 on a refusal, or an unexpected repeat.
 
     If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
     """
     lost_answers = LostAnswers(default_path())
-    reading = commands_of(file, NodeDecimals(access), lost_answers, batch, from_line, sheet, columns, ACCOUNT_RETRY_S)
-    with reading as (commands, count):
+    with commands_of(file, options, access, NodeDecimals(access), lost_answers, ACCOUNT_RETRY_S) as (commands, count):
         bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
             with progress_bar("submitting", count) as advance:
@@ -107,14 +98,12 @@ def submit_file(
             raise
         finally:
             if bulk.counts:
-                tell(bulk.summary())
-            if warning := bulk.warning_of_repeats(from_line):
-                tell(warning)
+                tell(bulk.summary(is_resumed=options.resume))
             _save(lost_answers)
         if not bulk.counts:
-            where = f"from line {from_line} on" if from_line > 1 else f"in {_name_of(file)}"
+            where = f"from line {options.from_line} on" if options.from_line > 1 else f"in {_name_of(file)}"
             tell(f"nothing was submitted: there are no orders {where}")
-    if bulk.counts["accepted"] < bulk.counts.total():
+    if bulk.counts["accepted"] < bulk.counts.total() or (bulk.repeated and count is not None and not options.resume):
         raise typer.Exit(ExitCode.FAILED)
 
 
@@ -136,12 +125,10 @@ async def _until_sigterm(work: Awaitable[None]) -> None:
 @contextlib.contextmanager
 def commands_of(
     file: str,
+    options: FileOptions,
+    access: Access,
     decimals: NodeDecimals,
     lost_answers: LostAnswers,
-    batch: str | None,
-    from_line: int,
-    sheet: str | None,
-    columns: Sequence[str] = (),
     retry_s: float = 0,
 ) -> Iterator[tuple[AsyncIterator[FileCommand | Json], int | None]]:
     """Opens `file` and yields (its commands, ready to send; their count, or None for a pipe). Dry runs use this too.
@@ -153,14 +140,20 @@ def commands_of(
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            lines = lines_of_file(name, descriptor, decimals, sheet, columns)
-            order_file = OrderFile(name, lines, rows, batch=batch or "", decimals=decimals)
-            yield _from_file(order_file.commands(from_line), decimals), order_file.count
-        elif batch is None:
-            arriving = lines_of_pipe(name, descriptor, decimals, sheet, columns)
-            yield _from_pipe(arriving, from_line, lost_answers, decimals, retry_s), None
+            lines = lines_of_file(name, descriptor, decimals, options.reader(is_live=False))
+            order_file = OrderFile(name, lines, rows, batch=options.batch or "", decimals=decimals)
+            if not options.resume:
+                commands = (_with_account(one, decimals) for one in order_file.commands(options.from_line))
+                refuse_repeats(name, commands, access, retry_s)
+            yield _from_file(order_file.commands(options.from_line), decimals), order_file.count
+        elif options.batch is None and not options.resume:
+            arriving = lines_of_pipe(name, descriptor, decimals, options.reader(is_live=True))
+            yield _from_pipe(arriving, options.from_line, lost_answers, decimals, retry_s), None
         else:
-            raise WrongUsageError("--batch works only with a file; orders from a pipe are always new, so leave it out")
+            option = "--resume" if options.resume else "--batch"
+            raise WrongUsageError(
+                f"{option} works only with a file; orders from a pipe are always new, so leave it out"
+            )
 
 
 def _name_of(file: str) -> str:
@@ -182,13 +175,10 @@ class BulkSubmission:
         is_pipe: bool,
     ) -> None:
         self.counts: Counter[str] = Counter()
-        self._repeated = 0
-        """The number of new orders that were duplicates of orders entered earlier."""
-        self._repeated_lines: list[range] = []
-        self._has_entered = False
-        """Whether this run entered an order. Resending the whole file under new ids would enter that order twice."""
-        self._batch_helps = False
-        """Whether a duplicate order has a generated client id, so that a new --batch name would enter it again."""
+        self.repeated: list[int] = []
+        """The lines whose orders were duplicates of orders entered earlier."""
+        self._have_made_ids: set[bool] = set()
+        """Whether these orders have generated ids, own ids, or both."""
         self._unknown_symbols: dict[str, str | None] = {}
         """Maps each unknown symbol to a hint for the user, or to None."""
         self._refused_again = 0
@@ -226,24 +216,18 @@ class BulkSubmission:
 
     @property
     def how_to_go_on(self) -> str:
-        return f"run the same command with --from-line {self.next_line}"
+        return f"run the same command with {'--resume ' * (not self._is_pipe)}--from-line {self.next_line}"
 
-    def summary(self) -> str:
+    def summary(self, *, is_resumed: bool) -> str:
         total = self.counts.total()
         elapsed_s = time.monotonic() - self._started_at
         outcomes = ", ".join(f"{count:,} {status}" for status, count in sorted(self.counts.items()))
         noun = "command" if total == 1 else "commands"
         summary = f"{total:,} {noun} in {elapsed_s:.1f} s ({total / elapsed_s:,.0f}/s): {outcomes}"
-        if self._repeated:
-            orders = (
-                "1 order had been entered before and was"
-                if self._repeated == 1
-                else (f"{self._repeated:,} orders had been entered before and were")
-            )
-            summary += f"; {orders} not entered again"
-            if not self._has_entered:
-                remedy = "add --batch NAME with a new name" if self._batch_helps else "give them new client order ids"
-                summary += f"; to enter them again on purpose, {remedy}"
+        if self.repeated:
+            summary += f"; {lines_named(self.repeated)}: such an order was entered before, and was NOT entered again"
+            if not is_resumed:
+                summary += f"; for new orders, put only these into a file, and {way_to_new_orders(self._have_made_ids)}"
         if self._own_copies:
             summary += f"; {self._own_copies:,} had to be sent again, and count once; their reports lack trades"
         if self._refused_again:
@@ -252,28 +236,6 @@ class BulkSubmission:
                 f"the latest try (by default {ROW_VALID_FOR_S} s for a file); wait that long, or give them new ids"
             )
         return "; ".join([summary, *filter(None, self._unknown_symbols.values())])
-
-    def warning_of_repeats(self, from_line: int) -> str:
-        """Returns a warning that lists the lines skipped as duplicates. Empty unless other lines were entered."""
-        if not (self._repeated and self._has_entered):
-            return ""
-        named = self._repeated_lines[:RANGES_NAMED]
-        lines = ", ".join(f"{one[0]} to {one[-1]}" if len(one) > 1 else str(one[0]) for one in named)
-        if more := sum(map(len, self._repeated_lines[RANGES_NAMED:])):
-            lines += f' and {more:,} more (their reports say "duplicate")'
-        subject, these = (
-            (f"line {lines} was", "this line") if self._repeated == 1 else (f"lines {lines} were", "these lines")
-        )
-        if from_line > 1:
-            return f"warning: {subject} NOT entered again; if you continue an interrupted run, that is expected"
-        if self._batch_helps:
-            why, how = "an equal order came before, from this file or another", "with --batch NAME, under a new name"
-        else:
-            why, how = "an order with the same client order id came before", "with new client order ids"
-        return (
-            f"warning: {subject} NOT entered again, because {why}; to enter {these} anyway, submit a file with only "
-            f"{these} {how}; the whole file would enter its other orders twice"
-        )
 
     def broken_off(self, sent: int) -> OutcomeUnknownError:
         """Records the first `sent` unanswered commands as lost. Returns an error that tells the user how to resume."""
@@ -324,17 +286,11 @@ class BulkSubmission:
     def _note(self, command: FileCommand, report: Json) -> None:
         if "warning" in report and _may_be_own_copy(report):
             self._own_copies += 1
-            self._has_entered = True
         elif report["status"] == "rejected" and is_repeat(command, report):
             self._refused_again += 1
         elif is_repeat(command, report):
-            self._repeated += 1
-            self._batch_helps |= command.client_id.startswith(MADE_ID_PREFIX)
-            follows = self._repeated_lines and self._repeated_lines[-1].stop >= command.line
-            first = self._repeated_lines.pop().start if follows else command.line
-            self._repeated_lines.append(range(first, command.line + 1))
-        elif command.document["op"] in ID_FIELDS:
-            self._has_entered |= report["status"] == "accepted"
+            self.repeated.append(command.line)
+            self._have_made_ids.add(command.has_made_ids and not self._is_pipe)
         if command.order_key is not None:
             self._lost_answers.answer(command.client_id)
         if command.document["op"] in ("new_list", "replace") and report["status"] == "accepted":
@@ -348,8 +304,6 @@ class BulkSubmission:
 
 
 def _may_be_own_copy(report: Json) -> bool:
-    from raftbook.client.pipelining import MAY_BE_OWN_COPY
-
     return bool(report["warning"] == MAY_BE_OWN_COPY)
 
 
@@ -362,7 +316,7 @@ def is_repeat(command: FileCommand, report: Json) -> bool:
     return command.document["op"] in ID_FIELDS and any(event.get("duplicate") for event in report["events"])
 
 
-async def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
+def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCommand:
     """Fills in a missing account. Call it after the command has its id, so that the id does not depend on the key."""
     document = command.document
     document.update(decimals.missing_account(document["op"], document, is_empty=command.has_empty_account))
@@ -371,14 +325,16 @@ async def _with_account(command: FileCommand, decimals: NodeDecimals) -> FileCom
 
 async def _from_file(commands: Iterator[FileCommand], decimals: NodeDecimals) -> AsyncIterator[FileCommand | Json]:
     for command in commands:
-        yield await _with_account(command, decimals)
+        yield _with_account(command, decimals)
 
 
 async def _from_pipe(
     lines: AsyncIterator[Line], from_line: int, lost_answers: LostAnswers, decimals: NodeDecimals, retry_s: float = 0
 ) -> AsyncIterator[FileCommand | Json]:
     """Yields the command of each line from a pipe or terminal as it arrives, or a rejection if it is unreadable."""
-    from raftbook.client.pipelining import retried
+
+    async def with_account(command: FileCommand) -> FileCommand:
+        return _with_account(command, decimals)
 
     ids: dict[int, str] = {}
     async for line in lines:
@@ -392,7 +348,7 @@ async def _from_pipe(
         except InvalidCommandError as error:
             yield refusal(line.number, error)
             continue
-        yield await retried(partial(_with_account, command, decimals), retry_s)
+        yield await retried(partial(with_account, command), retry_s)
 
 
 def refusal(line: int, error: InvalidCommandError) -> Json:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import msgspec
 
+from raftbook.basics.near_names import nearest
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import (
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
 Value = TypeVar("Value")
 
 ORIGIN: Final = "local"
+_SYMBOLS_NAMED: Final = 3
 _SYMBOL: Final = msgspec.json.Decoder(str)
 _NAME: Final = msgspec.json.Decoder(str | None)
 _READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
@@ -61,6 +64,7 @@ class Matcher:
         self.exchange = Exchange(feature_level=NEWEST_LEVEL)
         self.refused: list[int] = []
         """The numbers of the lines that could not be read."""
+        self._unknown_symbols: Counter[str] = Counter()
         self._order_ids: dict[int, object] = {}
         """Maps a line number to the id that the exchange gave its order. Only for tables with their own order ids."""
         self.instrument_events = [event for command in instruments for event in self.execute(command)]
@@ -73,6 +77,13 @@ class Matcher:
             self.refused.append(line.number)
             rejection = _rejection(line, Reason.MALFORMED, str(line.explained(error)))
             return [rejection if error.field is None else {**rejection, "field": error.field}]
+
+    def notes(self) -> Iterator[str]:
+        """Explains the commonest symbols for which commands were refused."""
+        for symbol, count in self._unknown_symbols.most_common(_SYMBOLS_NAMED):
+            near = nearest(symbol, self.exchange.instruments.keys() - {symbol})
+            hint = f"did you mean {' or '.join(near)}? Letter case counts" if near else "add it with --instrument"
+            yield f"{count:,} command{'s' * (count > 1)} refused: there is no instrument {symbol}; {hint}"
 
     def execute(self, command: Command, timestamp: int = 0) -> list[Json]:
         """Executes the command at log time `timestamp`, or later, since log time never goes back. Returns all events.
@@ -112,6 +123,8 @@ class Matcher:
             decimals=ExchangeDecimals(self.exchange),
         )
         events = self.execute(with_offsets(command, log_time), log_time)
+        if events[-1].get("reason") == Reason.UNKNOWN_SYMBOL.value:
+            self._unknown_symbols[str(events[-1].get("symbol"))] += 1
         for event in events if line.order_line == line.number else ():
             if event["event"] == "order_accepted":
                 self._order_ids[line.number] = event["order_id"]

@@ -5,8 +5,8 @@ first command is sent.
 
 In a file, an order without a `client_order_id` gets a hash of its fields, the count of equal orders after it, and the
 batch name. So an order keeps its id when other lines are corrected, added or removed. An equal order in another file
-gets the same id, because a new file cannot be distinguished from a corrected file. An order list gets its
-`client_list_id` in the same way.
+gets the same id, because a new file cannot be distinguished from a corrected file; repeats.py makes the user say which
+it is. An order list gets its `client_list_id` in the same way.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ import msgspec
 
 from cli.display.errors import WrongUsageError, tell
 from raftbook.basics.systems import read_when_ready
-from raftbook.client.arguments import ID_FIELDS
+from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import Json, KeptConditions
 from raftbook.formats.json.typed.iso_times import mistaken_unit
@@ -38,13 +38,30 @@ if TYPE_CHECKING:
 LINES_NAMED: Final = 5
 """How many further unreadable lines an error message names after the first."""
 
-MADE_ID_PREFIX: Final = "file-"
+_MADE_ID_PREFIX: Final = "file-"
 
 _UNNAMED: Final = "unnamed"
 _encoder: Final = msgspec.json.Encoder(order="sorted")
 _document_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
 _row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, bool, msgspec.Raw])
+
+
+class FileOptions(NamedTuple):
+    """The options of `raftbook submit` that go with --file."""
+
+    batch: str | None = None
+    resume: bool = False
+    from_line: int = 1
+    sheet: str | None = None
+    columns: Sequence[str] = ()
+    allow_doubtful: bool = False
+
+    def reader(self, *, is_live: bool) -> OrderFileReader:
+        today = datetime.now(UTC).date()
+        return OrderFileReader(
+            is_live=is_live, sheet=self.sheet, columns=self.columns, today=today, allows_doubtful=self.allow_doubtful
+        )
 
 
 class FileCommand(NamedTuple):
@@ -60,6 +77,13 @@ class FileCommand(NamedTuple):
         return _id_field(self.document)
 
     @property
+    def has_made_ids(self) -> bool:
+        """Whether all its orders have generated ids, which another --batch changes."""
+        return self.order_key is not None and all(
+            name.startswith(self.client_id) for name in named_order_ids([self.document])
+        )
+
+    @property
     def client_id(self) -> str:
         return str(self.document.get(self.id_field, ""))
 
@@ -68,22 +92,17 @@ def _id_field(document: Json) -> str:
     return ID_FIELDS.get(str(document["op"]), "client_order_id")
 
 
-async def lines_of_pipe(
-    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None, columns: Sequence[str] = ()
-) -> AsyncIterator[Line]:
+async def lines_of_pipe(name: str, descriptor: int, decimals: Decimals, reader: OrderFileReader) -> AsyncIterator[Line]:
     """Yields each command line of a pipe as it arrives. Other tasks run while it waits for input."""
-    reader = OrderFileReader(is_live=True, sheet=sheet, columns=columns, today=datetime.now(UTC).date())
     while True:
         chunk = await read_when_ready(descriptor, CHUNK_BYTES)
         try:
-            lines = reader.feed(chunk) if chunk else reader.finish()
+            for line in chain.from_iterable(reader.batches(chunk, is_last=not chunk)):
+                yield with_decided_numbers(line, decimals)
         except InvalidCommandError as error:
             raise WrongUsageError(f"{name}: {error}") from error
         if not chunk:
             _tell_notes(name, reader)
-        for line in lines:
-            yield with_decided_numbers(line, decimals)
-        if not chunk:
             return
 
 
@@ -135,14 +154,11 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     return document
 
 
-def lines_of_file(
-    name: str, descriptor: int, decimals: Decimals, sheet: str | None = None, columns: Sequence[str] = ()
-) -> Iterator[Line]:
+def lines_of_file(name: str, descriptor: int, decimals: Decimals, reader: OrderFileReader) -> Iterator[Line]:
     """Yields the commands of a file in any format that OrderFileReader knows. Then tells the user what was skipped.
 
     Raises WrongUsageError if the file as a whole has no orders.
     """
-    reader = OrderFileReader(sheet=sheet, columns=columns, today=datetime.now(UTC).date())
     try:
         with os.fdopen(descriptor, "rb", closefd=False) as stream:
             for line in chain.from_iterable(read_batches(stream, reader)):
@@ -166,7 +182,7 @@ class UnreadableLinesError(WrongUsageError):
 
 
 class OrderFile:
-    """The checked commands of a file, in order and with their client ids. Call `commands` only once."""
+    """The checked commands of a file, in order and with their client ids."""
 
     def __init__(
         self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "", decimals: Decimals | None = None
@@ -201,16 +217,17 @@ class OrderFile:
     def commands(self, first_line: int = 1) -> Iterator[FileCommand]:
         self._rows.seek(0)
         ids: dict[int, str] = {}
+        remaining = self._equal_after.copy()
         for row in self._rows:
             line, key, has_empty_account, text = _row_decoder.decode(row)
             document = _document_of(text)
             if key is not None:
-                equal_after = self._equal_after[key]
+                equal_after = remaining[key]
                 if equal_after:
-                    self._equal_after[key] -= 1
+                    remaining[key] -= 1
                 place = f"{equal_after} {self._batch}\n".encode(errors="surrogateescape")
                 name = blake2b(place + bytes(text), digest_size=12).hexdigest()
-                document[_id_field(document)] = f"{MADE_ID_PREFIX}{name}"
+                document[_id_field(document)] = f"{_MADE_ID_PREFIX}{name}"
             command = FileCommand(line, document, key, has_empty_account)
             share_id(command, self._order_lines.get(line, 0), ids)
             if line >= first_line:

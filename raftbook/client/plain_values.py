@@ -15,7 +15,8 @@ from msgspec import Raw
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.iso_times import parse_time
-from raftbook.formats.json.typed.spellings import field_named
+from raftbook.formats.json.typed.spellings import field_named, value_of
+from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
 _READY: Final = frozenset({str, int, bool, type(None), Raw})
 _EXACT_UP_TO: Final = 2**53
@@ -71,7 +72,8 @@ def is_frame(value: object) -> bool:
 def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
     """Returns the rows of a data frame as dicts, without empty cells.
 
-    An index becomes a field if its name is in `fields` or means the account, and no column has that field.
+    An index becomes a field if its name is in `fields` or means the account, and no column has that field. Raises
+    InvalidCommandError if the frame has accounts, but a trader's command lacks one.
     """
     missing = set(fields) - set(map(_field_of, frame.columns))
     if indexes := [name for name in frame.index.names if _field_of(name) in missing]:
@@ -79,15 +81,27 @@ def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
     if not frame.columns.is_unique:
         name = str(frame.columns[frame.columns.duplicated()][0])
         raise InvalidCommandError(f"{name}: the data frame has several columns of this name; keep one of them", name)
-    kind = RowWithAccount if "account" in map(_field_of, frame.columns) else dict
-    rows: list[dict[str, object]] = [kind() for _ in range(len(frame))]
+    rows: list[dict[str, object]] = [{} for _ in range(len(frame))]
     for name, column in frame.items():
         # Iterating over the column itself would widen a float32 to a float64, which adds spurious digits.
         values = column.to_numpy() if column.dtype.kind == "f" else column
         for row, value, is_given in zip(rows, values, column.notna(), strict=True):
             if is_given:
                 row[str(name)] = value
+    if accounts := [str(name) for name in frame.columns if _field_of(name) == "account"]:
+        ops = [_op_of(row) for row in rows]
+        has_cancels = any(op.startswith("cancel") for op in ops)
+        for label, row, op in zip(frame.index, rows, ops, strict=True):
+            if COMMANDS.get(op) in OF_TRADERS and row.keys().isdisjoint(accounts):
+                if not has_cancels:
+                    detail = f"account: row {label} of the data frame has none; fill it in, or drop the row"
+                    raise InvalidCommandError(detail, "account")
+                row[accounts[0]] = ""  # The node refuses only this row, so that the cancels go through.
     return rows
+
+
+def _op_of(row: Mapping[str, object]) -> str:
+    return next((value_of("op", str(value)) for name, value in row.items() if field_named(name) == "op"), "new")
 
 
 def _field_of(name: object) -> object:

@@ -73,7 +73,7 @@ def test_admin_and_multi_account_keys_still_need_the_account_option(run, line):
 
 def test_the_order_ids_generated_for_a_file_do_not_depend_on_the_key(run, tmp_path):
     (file := tmp_path / "orders.csv").write_text("symbol,side,quantity,price\nACME,buy,2,50\nACME,buy,3,50\n")
-    tried, own, again = (run(f"submit --file {file} {options}")[1] for options in ("--dry-run", "", ""))
+    tried, own, again = (run(f"submit --file {file} {options}")[1] for options in ("--dry-run", "", "--resume"))
     other = run(f"submit --file {file}", key=DESK)[1]
     assert [one["order"]["account"] for one in (tried, own, other)] == ["alice", "alice", "default"]
     assert own["order"]["client_order_id"] == other["order"]["client_order_id"]
@@ -84,7 +84,7 @@ def test_the_order_ids_generated_for_a_file_do_not_depend_on_the_key(run, tmp_pa
 @pytest.mark.parametrize("more", ["", "ACME,alice,buy,5,50\n"])
 def test_an_empty_account_cell_does_not_default_to_the_account_of_the_key(run, tmp_path, options, more):
     (file := tmp_path / "orders.csv").write_text(f"symbol,account,side,quantity,price\nACME,,buy,4,50\n{more}")
-    assert run(f"submit --file {file} {options}", code=1, asks=0)[0]["reason"] == "forbidden"
+    assert run(f"submit --file {file} --allow-doubtful --resume {options}", code=1, asks=0)[0]["reason"] == "forbidden"
 
 
 @pytest.mark.parametrize("failures", [0, 2])

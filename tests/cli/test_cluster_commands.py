@@ -395,7 +395,7 @@ def test_every_order_of_a_file_is_executed_once_even_if_the_node_dies(raftbook, 
 
         head = tmp_path / "head.jsonl"
         head.write_text("".join(file.read_text().splitlines(keepends=True)[:1_000]))
-        again = raftbook("submit", "--file", str(head), RAFTBOOK_URL=cluster.url(survivor), timeout=120)
+        again = raftbook("submit", "--file", str(head), "--resume", RAFTBOOK_URL=cluster.url(survivor), timeout=120)
         assert again.exit_code == 0
         assert [report["order"]["order_id"] for report in again.json_lines] == list(range(1, 1_001))
 

@@ -66,7 +66,9 @@ def test_a_file_with_an_error_is_refused_as_a_whole_in_both_dry_and_real_runs(bo
 def test_a_dry_run_counts_already_submitted_orders_separately_from_accepted_orders(both):
     with served_node() as url:
         both(url, GOOD)
-        again, _ = both(url, f"{GOOD}ACME,Buy,4,7\n")
+        tried, real = both(url, f"{GOOD}ACME,Buy,4,7\n")
+        assert (tried.exit_code, tried.stderr) == (2, real.stderr)
+        again, _ = both(url, f"{GOOD}ACME,Buy,4,7\n", "--resume")
         anew, _ = both(url, GOOD, "--batch tuesday")
     assert "2 had been entered before and would not be entered again, 1 would be accepted" in again.stderr
     assert "raftbook: 2 would be accepted" in anew.stderr
@@ -87,7 +89,7 @@ def test_a_dry_run_checks_the_permissions_of_the_key(both):
         tried, real = both(url, text, key=ALICES_READER)
         assert (outcomes(tried), outcomes(real), tried.exit_code, real.exit_code) == (["forbidden"] * 3, [], 1, 1)
         for key, expected in ((ALICE, ["accepted", "forbidden", "forbidden"]), (ADMIN, ["accepted"] * 3)):
-            assert [*map(outcomes, both(url, text, key=key))] == [expected] * 2
+            assert [*map(outcomes, both(url, text, "--resume" * (key is ADMIN), key=key))] == [expected] * 2
         line = f"instrument settle RAIN --price 1 --dry-run --url {url}"
         settled = CliRunner().invoke(app, line, env={"RAFTBOOK_API_KEY": format_key(ALICE)})
     assert (settled.exit_code, "needs the role admin" in settled.stderr) == (0, True)

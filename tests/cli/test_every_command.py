@@ -24,7 +24,7 @@ AT_A_NODE = {
     "submit": (*ORDER, "--client-order-id", "a1"),
     "submit --dry-run": (*ORDER, "--client-order-id", "a7"),
     "submit --file lines": (),
-    "submit --dry-run --file lines": (),
+    "submit --dry-run --resume --file lines": (),
     "replace": ("--client-order-id", "a1", "--quantity", "2"),
     "orders": (),
     "book": ("ACME",),

@@ -145,9 +145,10 @@ def test_an_order_list_in_a_file_is_entered_once_regardless_of_json_formatting(r
     file.write_text(json.dumps(linked, indent=2))
     first = terms(run(f"submit --file {file}"))
     file.write_text(json.dumps(linked, sort_keys=True))
-    again = run(f"submit --file {file}")
+    assert "--batch NAME" in run(f"submit --file {file}").stderr
+    again = run(f"submit --file {file} --resume")
     assert (terms(again), first[1].partition(" ")[2]) == (first, "otoco sell 1100.00 inactive")
-    assert "had been entered before" in again.stderr
+    assert "was entered before" in again.stderr
 
 
 def test_an_instrument_can_charge_fees_in_the_received_asset(run):

@@ -160,58 +160,55 @@ class TestSending:
         assert (result.exit_code, result.stdout) == (2, "")
         assert f"{file}, line 2: quantity:" in result.stderr
 
-    def test_resending_a_file_creates_no_duplicates_and_prints_a_notice(self, tmp_path):
+    @pytest.mark.parametrize("count", [3, 300], ids=["looked up", "listed"])
+    def test_a_file_with_an_order_that_was_entered_before_needs_a_new_batch_or_resume(self, tmp_path, count):
         file = tmp_path / "orders.jsonl"
-        file.write_text(text_of(ORDER, ORDER, OTHER))
         with served_node() as url, connect(url) as node:
 
-            def send(*options):
+            def send(documents, *options):
+                file.write_text(text_of(*documents))
                 result = CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url, *options])
-                assert result.exit_code == 0
-                return result.stderr, len(node.orders())
+                return result.exit_code, len(node.orders()), result.stderr
 
-            told, count = send()
-            assert ("before" in told, count) == (False, 3)
-            told, count = send()
-            assert count == 3
-            assert "3 orders had been entered before and were not entered again" in told
-            assert "--batch NAME" in told
-            assert send("--batch", "tuesday")[1] == 6
-            assert send("--batch", "tuesday")[1] == 6
+            assert send([ORDER])[:2] == (0, 1)
+            later = [*[OTHER] * (count - 1), ORDER]
+            code, entered, told = send([{"op": "cancel_all", "account": "a"}, *later])
+            assert (code, entered) == (2, 1)
+            assert re.search(f"line {count + 1}: .* nothing was submitted; .*--batch NAME.*--resume.*--from-line", told)
+            assert send(later, "--from-line", "2")[:2] == (2, 1)
+            assert send(later, "--resume")[:2] == (0, count)
+            assert send(later, "--batch", "tuesday")[:2] == (0, 2 * count)
+            node.cancel_all("a")
+            assert send(later, "--batch", "tuesday")[:2] == (2, 0), "orders that have ended count too"
 
-    def test_duplicate_lines_are_listed_in_a_warning_and_a_new_batch_name_submits_them_again(self, tmp_path):
-        file = tmp_path / "orders.csv"
-        with served_node() as url, connect(url) as node:
-
-            def send(quantities, *options):
-                file.write_text("symbol,side,qty,price\n" + "".join(f"ACME,buy,{one},5\n" for one in quantities))
-                return CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url, *options]).stderr
-
-            send([1, 2, 3])
-            told = send([1, 2, 4, 3])
-            assert "warning: lines 2 to 3, 5 were NOT entered" in told
-            assert "submit a file with only these lines with --batch NAME" in told
-            assert "add --batch" not in told
-            assert "warning" not in send([1, 2, 3], "--batch", "tuesday")
-            assert sorted(order["quantity"] for order in node.orders()) == list("1122334")
+    def test_a_repeat_that_is_found_only_while_sending_fails_the_run(self, tmp_path):
+        file = tmp_path / "orders.jsonl"
+        file.write_text(text_of({**ORDER, "client_order_id": "a1"}) * 2)
+        with served_node() as url:
+            for options in (["--dry-run"], []):
+                result = CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url, *options])
+                assert result.exit_code == 1
+        assert "line 2: such an order was entered before, and was NOT entered again" in result.stderr
 
     @pytest.mark.parametrize("options", [[], ["--dry-run"]])
-    def test_a_sheet_can_be_chosen_and_old_dates_get_a_warning(self, tmp_path, options):
+    def test_a_sheet_can_be_chosen_and_old_dates_need_an_option(self, tmp_path, options):
         file = tmp_path / "orders.xlsx"
         names = ["date", "symbol", "side", "qty", "price"]
         file.write_bytes(workbook({name: [names, ["2021-05-19", "ACME", "buy", name, 5]] for name in "12"}))
         with served_node() as url:
-            result = CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url, "--sheet", "2", *options])
+            line = ["submit", "--file", str(file), "--url", url, "--sheet", "2", *options]
+            refused, result = (CliRunner().invoke(app, line + more) for more in ([], ["--allow-doubtful"]))
+        assert (refused.exit_code, "add --allow-doubtful" in refused.stderr) == (2, True)
         assert json.loads(result.stdout)["order"]["quantity"] == "2"
         assert "line 2: warning: '2021-05-19' is in the past" in result.stderr
 
     def test_resending_orders_with_explicit_ids_gives_a_hint_to_use_new_ids(self, tmp_path):
         file = tmp_path / "orders.jsonl"
-        file.write_text(text_of({**ORDER, "client_order_id": "a1"}))
+        file.write_text(text_of({**ORDER, "client_order_id": "file-exported"}))
         with served_node() as url:
             for _ in range(2):
                 told = CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url]).stderr
-        assert "not entered again; to enter them again on purpose, give them new client order ids" in told
+        assert ("for new orders, give them new client order ids" in told, "--batch" in told) == (True, False)
 
     def test_orders_from_a_pipe_are_new_each_time(self):
         with served_node() as url, connect(url) as node:
@@ -219,7 +216,7 @@ class TestSending:
                 assert piped(text_of(ORDER, ORDER), url).returncode == 0
                 assert len(node.orders()) == count
 
-    @pytest.mark.parametrize("option", ["--batch=x", "--from-line=2", "--sheet=x"])
+    @pytest.mark.parametrize("option", ["--batch=x", "--from-line=2", "--sheet=x", "--resume", "--allow-doubtful"])
     def test_file_options_without_a_file_are_a_usage_error(self, option):
         result = CliRunner().invoke(app, ["submit", "--symbol", "ACME", "--side", "buy", "--quantity", "1", option])
         assert result.exit_code == 2
@@ -283,13 +280,13 @@ def test_after_a_lost_answer_each_line_is_entered_once_however_it_is_sent_again(
         answered = len(reports) + len(rest.splitlines())
         *_, sentence = stderr.splitlines()
         lost = int(re.match(r"raftbook: ([0-9,]+) commands were sent and not answered", sentence)[1].replace(",", ""))
-        advice = re.search(r"run the same command with (--from-line) ([0-9]+)", sentence)
-        assert int(advice[2]) == answered + 1
+        advice = re.search(r"run the same command with (--resume) (--from-line) ([0-9]+)", sentence)
+        assert int(advice[3]) == answered + 1
 
         start()
         assert piped(text_of(ORDER) * lost, url).returncode == 0
         assert entered() == answered + lost
-        for options in (advice.groups(), ()):
+        for options in (advice.groups(), ["--resume"]):
             again = raftbook("submit", "--file", str(file), *options, RAFTBOOK_URL=url, timeout=120)
             assert again.exit_code == 0
             assert entered() == lines
@@ -320,7 +317,7 @@ async def test_the_hint_after_a_lost_answer_warns_if_a_command_could_run_twice(d
     await bulk.run(LostNode(), lambda _count: None)
     sentence = str(bulk.broken_off(1))
     assert sentence.startswith("1 command was sent and not answered; up to line 1, commands can still run")
-    assert "--from-line 1" in sentence
+    assert "--resume --from-line 1" in sentence
     assert ("`raftbook orders` first" in sentence) == is_doubtful
 
 

@@ -25,7 +25,6 @@ TIMES = "timestamp,side,qty,price\n1700000000,B,1,50\n"
         ("# action,side,price,qty\naction,side,qty,price\n# First\nNEW,B,1,50", [50], "line 3 skipped: a comment"),
         ("order_id side qty price\n# buy 1 at 50\n#1 B 1 50", [50], "line 2 skipped: a comment"),
         (IDS + "# Rests at 50, 51\n#2,B,1,51", [51, 50], "line 3 skipped: a comment"),
-        (IDS + "# 2,B,1,51", [51, 50], "is read as an order"),
         (TIMES, [50], "1700000000000000000"),
     ],
 )
@@ -61,3 +60,20 @@ def test_submit_refuses_timestamps_and_points_to_match():
 def test_submit_enters_no_order_that_is_commented_out(name, cell):
     order, comment = lines(f"{name}side,qty,price\n{cell}buy,1,50\n#{cell}buy,5,60\n")
     assert ("may be a comment" in str(order), "may be a comment" in str(comment)) == (False, True)
+
+
+def test_a_row_that_may_be_a_comment_runs_only_with_an_option():
+    bids, output = match(IDS + "# 2,B,1,51")
+    assert (bids, "add --allow-doubtful" in output) == ([50], True)
+    assert match(IDS + "# 2,B,1,51", "--allow-doubtful")[0] == [51, 50]
+
+
+def test_an_old_date_needs_no_option():
+    assert match("date,side,qty,price\n2019-03-04,B,1,50")[0] == [50]
+
+
+def test_a_symbol_in_the_wrong_letter_case_is_explained():
+    assert (
+        "2 commands refused: there is no instrument a; did you mean A?"
+        in (match("symbol,side,qty,price\na,B,1,50\na,B,1,51")[1])
+    )

@@ -20,10 +20,10 @@ NAMES = "op,order_id,side,quantity,price,account\n"
 TWO = "new,2,buy,1,50,ann\nnew,1,buy,1,51,ann\n"
 
 
-def match(text):
+def match(text, *options):
     """The prices of the bids that are left, and all output."""
     command = ["match", "--instrument", "A,price_decimals=0,quantity_decimals=0", "--book", "-o", "json"]
-    result = CliRunner().invoke(app, command, text)
+    result = CliRunner().invoke(app, [*command, *options], text)
     bids = json.loads(result.stdout.splitlines()[-1]).get("bids", ())
     return [int(price) for price, _ in bids], result.output
 

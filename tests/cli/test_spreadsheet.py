@@ -52,9 +52,9 @@ def test_a_list_of_orders_can_be_submitted_again(tmp_path):
     file = tmp_path / "orders.csv"
     with served_node(STRANGE, new("a2"), new("a3", time_in_force="day")) as url:
         file.write_text(run(url, "orders", "-o", "csv").stdout)
-        again = run(url, "submit", "--file", str(file), "-o", "csv")
+        again = run(url, "submit", "--file", str(file), "-o", "csv", "--resume")
         assert again.exit_code == 0, again.stderr
-        assert "3 orders had been entered before" in again.stderr
+        assert "lines 2, 3, 4: such an order was entered before" in again.stderr
     with served_node() as url:
         afresh = run(url, "submit", "--file", str(file), "-o", "csv")
     for result in (again, afresh):
@@ -71,7 +71,7 @@ def test_disabled_self_trade_prevention_survives_a_csv_round_trip(tmp_path):
     safe["self_trade_prevention"] = "cancel_newest"
     with served_node(safe, new("a1", symbol="SAFE", self_trade_prevention="none")) as url:
         file.write_text(run(url, "orders", "-o", "csv").stdout)
-        again = run(url, "submit", "--file", str(file))
+        again = run(url, "submit", "--file", str(file), "--resume")
     assert again.exit_code == 0, again.stdout
     assert "1 accepted" in again.stderr
 

@@ -186,7 +186,7 @@ TABLE = 'Monday\nsymbol,side,quantity,price\nACME,buy,"1,085",1\n'
 def test_known_decimals_resolve_an_ambiguous_number_in_a_file(url, tmp_path, more):
     file = tmp_path / "orders.csv"
     file.write_text(TABLE)
-    assert json.loads(run(url, f"submit --file {file}{more}").stdout)["order"]["quantity"] == "1085"
+    assert json.loads(run(url, f"submit --file {file}{more} --resume").stdout)["order"]["quantity"] == "1085"
     file.write_text(TABLE.replace("ACME", "ETH"))
     result = run(url, f"submit --file {file}{more}")
     assert (result.exit_code != 0, BOTH in result.output) == (True, True)

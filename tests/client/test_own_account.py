@@ -12,7 +12,7 @@ import pytest
 import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.pacing import Window
-from raftbook.errors import ConfigError, InvalidKeyError, UnreachableError
+from raftbook.errors import ConfigError, InvalidCommandError, InvalidKeyError, UnreachableError
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import Role
@@ -51,11 +51,15 @@ def test_a_command_without_an_account_uses_the_account_of_the_client(alice, name
 
 @pytest.mark.wide
 @pytest.mark.parametrize("column", ["account", "Account"])
-def test_an_empty_account_cell_in_a_data_frame_is_not_filled_with_the_client_account(alice, column):
+def test_an_empty_account_cell_in_a_data_frame_is_refused_and_holds_up_no_cancel(alice, column):
     import pandas as pd  # noqa: PLC0415 (slow to import)
 
     frame = pd.DataFrame([ORDER | {column: "bob"}, ORDER])
-    assert [owner(report) for _, report in alice.pipeline(frame)] == ["bob", "default"]
+    with pytest.raises(InvalidCommandError, match="row 1 of the data frame has none"):
+        alice.submit_many(frame)
+    assert alice.orders(account="bob") == alice.orders(account="default") == []
+    reports = alice.submit_many(pd.DataFrame([ORDER, {"op": "cancel_all", column: "bob"}]))
+    assert [(one["status"], one.get("field")) for one in reports] == [("rejected", "account"), ("accepted", None)]
     assert [*map(owner, alice.submit_many(frame.drop(columns=column)))] == ["alice", "alice"]
 
 
@@ -238,9 +242,9 @@ async def test_a_key_sets_no_default_account_if_the_venue_does_not_require_keys(
 def test_a_data_frame_index_supplies_the_account_unless_a_column_does(alice, name):
     import pandas as pd  # noqa: PLC0415 (slow to import)
 
-    frame = pd.DataFrame([ORDER, ORDER], index=pd.Index(["bob", None], name=name))
+    frame = pd.DataFrame([ORDER, ORDER], index=pd.Index(["bob", "dan"], name=name))
     for indexed in (frame, frame.set_index("symbol", append=True)):
-        assert [*map(owner, alice.submit_many(indexed))] == ["bob", "default"]
+        assert [*map(owner, alice.submit_many(indexed))] == ["bob", "dan"]
     for column in ("account", "Account"):
         assert [*map(owner, alice.submit_many(frame.assign(**{column: "carol"})))] == ["carol"] * 2
 

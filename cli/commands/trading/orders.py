@@ -23,7 +23,10 @@ from raftbook.vocabulary.types import OrderStatus, Side
 
 app = typer.Typer()
 
-WITH_FILE: Final = ("words", "file", "batch", "from_line", "sheet", "named", "dry_run", "output", *Access._fields)
+WITH_FILE: Final = (
+    *("words", "file", "batch", "resume", "from_line", "sheet", "named", "allow_doubtful", "dry_run", "output"),
+    *Access._fields,
+)
 """Parameters of `submit` that go with --file."""
 CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
 """What `replace` can change."""
@@ -75,9 +78,15 @@ def submit(
         "NAME",
         "With --file: a name for this run. Submit the same file under a new name to enter its orders again.",
     ),
+    resume: bool = options.flag(
+        "--resume", "With --file: continue an earlier run, and skip the orders that it entered."
+    ),
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
     named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column, as in price=Bid."),
+    allow_doubtful: bool = options.flag(
+        "--allow-doubtful", "With --file: also send doubtful rows, such as those with an empty account or an old date."
+    ),
     access: Access,
     output: options.OutputOrCsv = None,
 ) -> None:
@@ -99,22 +108,24 @@ def submit(
     if words:
         order = with_words(order, words)
     if file is not None:
+        from cli.files.order_file import FileOptions
+
         _check_options_with_file(context)
+        given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful)
         if dry_run:
             from cli.files.dry_run import dry_run_file
 
-            dry_run_file(
-                file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet, columns=named or ()
-            )
+            dry_run_file(file, given, access=access, output=output)
         else:
             from cli.files.bulk_submission import submit_file
 
-            submit_file(
-                file, access=access, output=output, batch=batch, from_line=from_line, sheet=sheet, columns=named or ()
-            )
+            submit_file(file, given, access=access, output=output)
         return
-    if batch is not None or from_line > 1 or sheet is not None or named:
-        raise WrongUsageError("--column, --batch, --from-line and --sheet need --file; add a file, or leave them out")
+    if batch is not None or resume or from_line > 1 or sheet is not None or named or allow_doubtful:
+        raise WrongUsageError(
+            "--column, --batch, --resume, --from-line, --sheet and --allow-doubtful need --file; add a file, or leave "
+            "them out"
+        )
     has_amount = order["spend"] is not None or order["proceeds"] is not None
     for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):
         if order[name] is None:

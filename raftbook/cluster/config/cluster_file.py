@@ -41,7 +41,8 @@ from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.formats.json import command_from_fields, command_to_json
 from raftbook.vocabulary.commands import Command, SetSchedule
 
-MAX_FILE_BYTES: Final = 1 << 20
+MAX_FILE_BYTES: Final = 1 << 25
+"""Room for 55,000 items, each with an asset and a market in 600 bytes."""
 
 _SHIPPED_NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]*", re.ASCII)
 _SERVICE_LINK: Final = re.compile(r"_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_\w+)?)")
@@ -172,7 +173,10 @@ def read_text(source: Path | Traversable, file: str) -> str:
         with source.open("rb") as stream:
             raw = stream.read(MAX_FILE_BYTES + 1)
         if len(raw) > MAX_FILE_BYTES:
-            raise ConfigError(f"{file}: larger than {MAX_FILE_BYTES} bytes; give a raftbook configuration file")
+            raise ConfigError(
+                f"{file}: a configuration may have at most {MAX_FILE_BYTES >> 20} MiB; list fewer assets and "
+                "instruments, and add the others with `raftbook submit --file`"
+            )
         return raw.decode()
     except OSError as error:
         reason = (error.strerror or str(error)).lower()

@@ -23,6 +23,7 @@ Fields: TypeAlias = Mapping[str, object]
 
 MAX_LINE_BYTES: Final = 1 << 16
 """The maximum line length, far above any real command. Longer lines count as unreadable, which bounds memory."""
+TOO_LONG: Final = f"the line is longer than {MAX_LINE_BYTES} bytes"
 
 
 class Line(NamedTuple):
@@ -175,13 +176,11 @@ class LineSplitter:
         self._number += 1
         is_overlong, self._is_overlong = self._is_overlong or len(text) > MAX_LINE_BYTES, False
         if is_overlong:
-            return Line(
-                self._number, None, f"the line is longer than {MAX_LINE_BYTES} bytes; write one command per line"
-            )
+            return Line(self._number, None, f"{TOO_LONG}; write one command per line")
         return Line(self._number, text)
 
 
-_TOKENS: Final = re.compile(rb'"(?:[^"\\]|\\.)*"|[{}]', re.DOTALL)
+_TOKENS: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"|[{}]', re.DOTALL)
 _BETWEEN: Final = re.compile(rb"[\s,\[\]]*")
 
 
@@ -204,7 +203,10 @@ def objects_of(text: bytes) -> Iterator[Line]:
             depth -= 1
             if depth == 0:
                 end = token.end()
-                yield _without_repeats(Line(number, text[start:end]))
+                if end - start > MAX_LINE_BYTES:
+                    yield Line(number, None, f"the object is longer than {MAX_LINE_BYTES} bytes, which no command is")
+                else:
+                    yield _without_repeats(Line(number, text[start:end]))
             elif depth < 0:
                 break
     if depth > 0:

@@ -96,14 +96,17 @@ def refuse_by_names(names: Iterable[str], *, may_have_sides: bool = False) -> No
         raise InvalidCommandError(f"{TRADES_OR_ORDERS}; to replay orders, give them to `raftbook match` as a table")
 
 
-def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> None:
-    """Raises InvalidCommandError if a row looks like market data. The row may be a header or hold values."""
+def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False, has_names: bool = False) -> None:
+    """Raises InvalidCommandError if a row looks like market data. The row may be a header or hold values.
+
+    If the table `has_names` for its columns, a row of numbers alone proves nothing.
+    """
     refuse_by_names(cells, may_have_sides=may_have_sides)
     numbers = [cell for cell in cells if _NUMBER.fullmatch(cell)]
     has_time = any(map(_EPOCH_TIME.fullmatch, numbers))
     if len(numbers) < _FEWEST_NUMBERS and cells[1:] and set(cells[1:]) <= set(numbers) and _TIME.fullmatch(cells[0]):
         raise _refusal("prices", "its rows have a time and a number")
-    has_only_numbers = len(numbers) >= len(cells) - 1 and not may_have_sides
+    has_only_numbers = len(numbers) >= len(cells) - 1 and not (may_have_sides or has_names)
     if len(numbers) < _FEWEST_NUMBERS or not (has_time or has_only_numbers):
         return
     prices = [float(cell) for cell in cells[1 : 1 + _CANDLE_PRICES] if _NUMBER.fullmatch(cell)]
@@ -118,10 +121,11 @@ def refuse_by_cells(cells: Sequence[str], *, may_have_sides: bool = False) -> No
     raise _refusal("market data", "its rows have only numbers")
 
 
-def refuse_by_line(line: bytes, *, may_have_sides: bool = False) -> None:
+def refuse_by_line(line: bytes, *, may_have_sides: bool = False, has_names: bool = False) -> None:
     """Raises InvalidCommandError if a line of text, or the first row of a JSON array, looks like market data."""
     row = line.decode(errors="replace").partition("]")[0]
-    refuse_by_cells([cell.strip(' "[\n') for cell in _BETWEEN_CELLS.split(row)], may_have_sides=may_have_sides)
+    cells = [cell.strip(' "[\n') for cell in _BETWEEN_CELLS.split(row)]
+    refuse_by_cells(cells, may_have_sides=may_have_sides, has_names=has_names)
 
 
 def _refusal(kind: str, evidence: str) -> InvalidCommandError:

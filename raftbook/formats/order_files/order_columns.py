@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from raftbook.formats.json.typed.spellings import NUMBERS, column_named, is_word_of
-from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.json.typed.spellings import NUMBERS, column_named, field_named, is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 from raftbook.formats.order_files.columns import (
     ID_NAME,
     NOT_ENOUGH,
@@ -37,6 +37,9 @@ WORDS: Final = Words(
 )
 AT_MARKET: Final = ("mkt", "market")
 """Words in a price cell that mean a market order."""
+SIGNED: Final = "signed_quantity"
+WITH_SIDE: Final = {SIGNED: "quantity", "is_buy": "side", "is_sell": "side"}
+"""Maps the names by which `--column` says how a column gives the side to the field that the column holds."""
 _OF_WORDS: Final = ("side", "order_type", "op", "time_in_force")
 _TRUTHS: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _FEWEST_NAMES: Final = 2
@@ -56,6 +59,26 @@ _TERMS: Final = Words(
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
 Obstacle = Callable[[Mapping[int, str]], str]
 """A function that tries to read the table with {column index: field}. It returns the first error, or ""."""
+
+
+def field_for_option(name: str) -> str | None:
+    return name if name in WITH_SIDE else field_named(name)
+
+
+def ways_to_side(names: Sequence[str], values: Mapping[int, Sequence[str]]) -> str:
+    """Returns advice for a table without a side, if true and false or a quantity's sign may give it. Otherwise ""."""
+    ways = ""
+    for at, cells in values.items():
+        field = column_named(names[at])[0] or WORDS.field_of(names[at])
+        if field in ("side", None) and (side := side_in(names[at], "true")) and holds("side", "is_buy", cells):
+            how = options(names, {at: f"is_{side}"})
+            ways += f"; or, if {names[at]!r} is true for a {side} and false for the other side, add {how}"
+        elif field in ("quantity", None) and any(
+            read_number(cell).startswith("-") for cell in filter(is_number, cells)
+        ):
+            how = options(names, {at: SIGNED})
+            ways += f"; or, if {names[at] or at + 1!r} is the quantity, and is negative for a sell, add {how}"
+    return ways
 
 
 def usual_names(cells: Sequence[str]) -> int:
@@ -128,9 +151,13 @@ def is_doubtful_account(name: str, names: Iterable[str]) -> bool:
 
 
 def advice(
-    names: Sequence[str], unknown: Mapping[int, Sequence[str]], taken: Collection[str], obstacle: Obstacle
+    names: Sequence[str],
+    unknown: Mapping[int, Sequence[str]],
+    taken: Collection[str],
+    obstacle: Obstacle,
+    ways: str = "",
 ) -> str:
-    """Returns advice with `--column` options for the `unknown` columns, guessed from their values."""
+    """Returns advice with `--column` options for the `unknown` columns. `ways` are those of `ways_to_side`."""
     parties = [at for at in unknown if WORDS.field_of(names[at]) == "account"]
     parties = [at for at in parties if holds("account", names[at], unknown[at])]
     parties = parties or [at for at in unknown if _PARTY.match(plain_name(names[at]))]
@@ -174,7 +201,7 @@ def advice(
             fields.setdefault(at, meant)
     for needed in (("side", "op"), ("quantity", "spend", "op")):
         if {*taken, *fields.values()}.isdisjoint(needed):
-            how = " with buy or sell in each row" if "side" in needed else ", or name it with --column"
+            how = " with buy or sell in each row" + ways if "side" in needed else ", or name it with --column"
             return f"no column holds the {needed[0]}; add one{how}"
     has_ops = "op" in (*taken, *fields.values())
     ids = [at for at in unknown if has_ops and "client_order_id" not in taken and plain_name(names[at]) == "id"]

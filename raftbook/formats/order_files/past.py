@@ -21,7 +21,7 @@ ENDED: Final = re.compile(
 )
 """Matches the normalized statuses of orders that have ended."""
 WAITING: Final = re.compile(r"|open|new|untriggered|working|active|live|pending|accepted|(pre)?submitted|ready")
-"""Matches the normalized statuses of open orders, which need no warning."""
+"""Matches the normalized statuses of open orders, which raise no doubt."""
 
 _YEAR_FIRST: Final = re.compile(r"([0-9]{4})[-/.]?([0-9]{2})[-/.]?([0-9]{2})(?![0-9])")
 _YEAR_LAST: Final = re.compile(r"([0-9]{1,2})[-/.]([0-9]{1,2})[-/.]([0-9]{4})(?![0-9])")
@@ -49,8 +49,8 @@ def nanoseconds(text: str) -> int:
 
 
 @lru_cache(4096)
-def is_old(text: str, today: date) -> bool:
-    """Whether the text begins with a date before yesterday. An ambiguous date (03/04) must be old both ways."""
+def is_old(text: str, today: date, age_days: int = 1) -> bool:
+    """Whether the text begins with a date more than `age_days` ago. A date such as 03/04 must be old both ways."""
     days = []
     if match := _EPOCH_TIME.fullmatch(text):
         days.append(datetime.fromtimestamp(int(match[1]), UTC).date())
@@ -63,4 +63,4 @@ def is_old(text: str, today: date) -> bool:
                 days.append(date(year, month, day))
             except ValueError:
                 continue
-    return bool(days) and max(days) < today - timedelta(days=1)  # One day allows for time zones.
+    return bool(days) and max(days) < today - timedelta(days=age_days)  # One day allows for time zones.

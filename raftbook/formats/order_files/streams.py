@@ -17,13 +17,13 @@ CHUNK_BYTES: Final = 1 << 16
 
 
 def read_batches(stream: BufferedReader, reader: OrderFileReader) -> Iterator[list[Line]]:
-    """Yields the commands that each chunk completes, as soon as it arrives.
+    """Yields the commands in batches of limited size, as soon as they are complete.
 
     Raises InvalidCommandError if the input as a whole has no orders.
     """
     while chunk := stream.read1(CHUNK_BYTES):
-        yield reader.feed(chunk)
-    yield reader.finish()
+        yield from reader.batches(chunk)
+    yield from reader.batches(b"", is_last=True)
 
 
 def command_of(line: Line, name_it: Callable[[], str], admit: Admit, decimals: Decimals | None = None) -> Command:

@@ -32,12 +32,15 @@ from raftbook.formats.order_files.market_data import (
 )
 from raftbook.formats.order_files.order_columns import (
     AT_MARKET,
+    SIGNED,
+    WITH_SIDE,
     WORDS,
     Obstacle,
     advice,
     holds,
     is_doubtful_account,
     side_in,
+    ways_to_side,
 )
 from raftbook.formats.order_files.other_engines import is_comment, read_type
 from raftbook.formats.order_files.own_orders import CHANGES, IDS, OwnOrders
@@ -63,6 +66,7 @@ _WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange
 """Columns that match no field of a command. They are skipped."""
 _OF_LISTS: Final = frozenset({"listid", "clientlistid", "listtype"})
 _NO_NAMES: Final = "there is no row with the column names"
+_DOUBTFUL_AGE_DAYS: Final = 7
 _TOTALS: Final = ("total", "sum", "subtotal", "grand total")
 _LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
 """Matches what programs write for a missing value (`NaN`) or a rounded long number (`1.2E+15`)."""
@@ -83,6 +87,7 @@ class Table:
         named: Named = (),
         *,
         is_replay: bool = False,
+        allows_doubtful: bool = False,
         obstacle: Obstacle = lambda _: "",
     ) -> None:
         """`defaults` fill in fields that no column gives. Messages about skipped or doubtful input go to `notes`.
@@ -96,11 +101,17 @@ class Table:
         self._today = today
         self._obstacle = obstacle
         self._is_replay = is_replay
+        self._allows_doubtful = allows_doubtful
         self._own = OwnOrders(self._warn, is_replay=is_replay)
         self._warnings: dict[str, tuple[str, list[int]]] = {}
         """Maps a kind of warning to (its text for the first affected line, all affected line numbers)."""
         self._names_at, self._names = self._find_names(named)
-        self._given = places_named(self._names, named)
+        given = places_named(self._names, named)
+        self._given = {at: WITH_SIDE.get(field, field) for at, field in given.items()}
+        self._with_side = {at: field for at, field in given.items() if field in WITH_SIDE}
+        if len(self._with_side) + ("side" in given.values()) > 1:
+            raise InvalidCommandError("two --column options give the side; leave one out")
+        named = [*named, *((field, "") for at in self._with_side for field in ("side", self._given[at]))]
         self._types_with_ops: list[int] = []
         """The indexes of order type columns that also hold values such as CANCEL or REPLACE."""
         if is_replay:
@@ -140,12 +151,17 @@ class Table:
         fields, order_line = self._fields(row), 0
         if row.has_hash and is_comment(row, self._meaning(0), self._sheet.delimiter):  # A replay skips it earlier.
             raise InvalidCommandError("the row begins with #, so it may be a comment; delete the row, or its #")
+        for kind, doubt in self._doubts(row, str(fields.get("account", ""))) if fields["op"] == "new" else ():
+            if not self._allows_doubtful:
+                raise InvalidCommandError(f"{doubt}; to enter such rows as they are, add --allow-doubtful")
+            self._warn(row, kind, doubt)
         if fields["op"] in CHANGES:
             order_line = self._own.link(row, fields)
         elif self._has_ops:
             order_line = self._own.add(row, fields)
         if fields["op"] == "new":
-            self._warn_of_order(row, str(fields.get("account", "")))
+            if self._times and (old := self._old_date(row)):
+                self._warn(row, "date", _in_the_past(old))
             fields.pop("order_id", None)  # The exchange assigns the order id.
             if self._is_list_of_orders:
                 self._drop_results(row, fields)
@@ -232,31 +248,33 @@ class Table:
 
     @property
     def _sides(self) -> list[int]:
-        return [place for place, field in self._columns.items() if field in ("side", "op")]
+        return [at for at, field in self._columns.items() if field in ("side", "op") or at in self._with_side]
 
     def _warn(self, row: Row, kind: str, sentence: str) -> None:
         _, numbers = self._warnings.setdefault(kind, (sentence, []))
         if row.number not in numbers[-1:]:
             numbers.append(row.number)
 
-    def _warn_of_order(self, row: Row, account: str) -> None:
+    def _doubts(self, row: Row, account: str) -> Iterator[tuple[str, str]]:
+        """Yields (kind, sentence) for each sign that the user does not mean this row as a new order."""
         if not account and "account" in self._columns.values():
             default = self._defaults.get("account", DEFAULT_ACCOUNT)
-            self._warn(row, "no account", f"the account is empty, so the order is for the account {default!r}")
+            yield "no account", f"the account is empty, which means the account {default!r}"
         if row.cell(0).startswith("# "):
-            self._warn(row, "comment", "the row begins with #, but is read as an order; to leave it out, delete it")
+            yield "comment", "the row begins with #, so it may be a comment"
         if _LOST_NAME.fullmatch(account):
-            self._warn(row, "account", f"the account {account!r} looks like a lost value, but is taken as a name")
-        if self._times and (old := self._old_date(row)):
-            self._warn(row, "date", f"{old!r} is in the past, but each row is a new order, even if it records a trade")
+            yield "account", f"the account {account!r} looks like a lost value"
+        if self._times and (old := self._old_date(row, _DOUBTFUL_AGE_DAYS)):
+            yield "date", _in_the_past(old)
         for status in map(row.cell, self._statuses):
             if not WAITING.fullmatch(plain_name(status)):
-                self._warn(row, "status", f"the status is {status!r}, but the row is a new order for its full quantity")
+                yield "status", f"the status is {status!r}, but the row is a new order for its full quantity"
         if any(row.cell(place).strip("0.,") for place in self._filled):
-            self._warn(row, "filled", "a part was filled before; if the order is new here, it gets its full quantity")
+            yield "filled", "a part was filled before, but the row is a new order for its full quantity"
 
-    def _old_date(self, row: Row) -> str:
-        return next((text for text in map(row.cell, self._times) if self._today and is_old(text, self._today)), "")
+    def _old_date(self, row: Row, age_days: int = 1) -> str:
+        texts = map(row.cell, self._times)
+        return next((text for text in texts if self._today and is_old(text, self._today, age_days)), "")
 
     def _ended_status(self, row: Row) -> str:
         """Returns the status if the row would enter an order that has ended, else "". A cancel may say `Cancelled`."""
@@ -373,10 +391,16 @@ class Table:
             causes = [f"two columns hold the {field}" for field in sorted(repeated - {*closed})] or [cause]
             if is_in_doubt:
                 causes = [TRADES_OR_ORDERS, f"as orders, it has the {cause}"]
-            how = advice(names, unknown, {*columns.values(), *closed}, self._obstacle)
+            how = advice(names, unknown, {*columns.values(), *closed}, self._obstacle, self._ways_to_side(unknown))
             raise InvalidCommandError("; ".join([*causes, *read_as(names, found), how]))
         if not self._sides and any(self._orders()):
-            raise InvalidCommandError(advice(names, {}, (), self._obstacle))
+            raise InvalidCommandError(advice(names, {}, (), self._obstacle, self._ways_to_side({})))
+
+    def _ways_to_side(self, unknown: Mapping[int, list[str]]) -> str:
+        quantities = (at for at, field in self._columns.items() if field == "quantity" and not self._sides)
+        return ways_to_side(
+            self._names, {**unknown, **{at: [row.cell(at) for row in self._orders()] for at in quantities}}
+        )
 
     def _find_units(self) -> dict[int, str]:
         """Returns {column index: unit} for names like `Price (USD)`. Units are later checked against the instrument."""
@@ -478,6 +502,8 @@ class Table:
                 if (units := self._units_of(row, place)) and is_number(text):
                     fields[field] = " ".join([str(fields[field]), *units])
                 has_units = has_units or (field in NUMBERS and " " in str(fields[field]))
+        if SIGNED in self._with_side.values() and fields["op"] == "new" and (signed := str(fields.get("quantity", ""))):
+            fields |= {"side": "sell" if signed.startswith("-") else "buy", "quantity": signed.removeprefix("-")}
         if has_units:
             self._check_measures(row, fields)
         if self._is_replay:
@@ -489,7 +515,7 @@ class Table:
 
     def _side(self, row: Row, place: int) -> str:
         """Reads a side. FIX's 1 and 2 count only under a usual column name, since elsewhere 1 may mean sell."""
-        name, text = self._names[place], row.cell(place)
+        name, text = self._with_side.get(place, self._names[place]), row.cell(place)
         if not text or (column_named(name)[0] == "side" and not re.match(r"[-\u2212(][0-9]", text)):
             return text
         if side := side_in(name, text):
@@ -499,6 +525,8 @@ class Table:
     def _number(self, row: Row, place: int) -> str:
         """Reads a number. An ambiguous decimal mark is decided by its own column first, then by the other columns."""
         field, text = self._columns[place], row.cell(place)
+        if field.endswith("percent") and (shown := row.shown.get(place, "")).endswith("%"):
+            return shown.removesuffix("%")  # A cell that shows 5% holds 0.05.
         doubt = doubt_about(text)
         if not doubt:
             return value_of(field, text)
@@ -529,6 +557,10 @@ class Table:
             taken = "the first reading counts" + ("" if mark else " if the instrument has fewer than three decimals")
             self._warn(row, field, f"column {self._names[place]!r}: {doubt}; as it stands, {taken}")
         return value_of(field, text, mark)
+
+
+def _in_the_past(text: str) -> str:
+    return f"{text!r} is in the past, but each row is a new order, even if it records a trade"
 
 
 def _unit(name: str, field: str) -> str:

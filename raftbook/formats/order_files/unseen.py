@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from io import BytesIO, StringIO
-from itertools import product
+from itertools import groupby, product
 from typing import IO, TYPE_CHECKING, Final, TypeAlias
 from xml.etree.ElementTree import Element, fromstring, iterparse
 from zipfile import ZipFile
@@ -34,18 +34,30 @@ _ERRORS: Final = {0: "#NULL!", 7: "#DIV/0!", 15: "#VALUE!", 23: "#REF!", 29: "#N
 """The texts of cell errors, by their codes in .xls and .xlsb."""
 _FORMAT_OF_NAMES: Final = re.compile(r'(?!0$)(?:"[^"]*"|\\.|[- ])*0(?:"[^"]*"|\\.|[-0 ])*')
 """A format that adds zeros or text to a whole number, such as `00000` or `"A-"000`."""
+_FORMAT_OF_PERCENT: Final = re.compile(r'(?:"[^"]*"|[\\_*].|[^"\\_*%])*+%')
+"""A format that shows a hundred times the number. A percent sign in quotes or after a backslash is only text."""
+PERCENT: Final = "0%"
+_BUILT_IN: Final = {9: PERCENT, 10: PERCENT}
+"""The formats that .xlsx and .xlsb know by their numbers, as far as they matter here."""
 _MOST_REPEATS: Final = 1024
 """In .ods, cell details are recorded only for the first this many columns, and this many repeats of a row.
 
 Without the limit, a few bytes could repeat an error cell endlessly.
 """
-_MOST_CELLS: Final = 100_000_000
+_FREE_CELLS: Final = 1_000_000
+_CELLS_PER_VALUE: Final = 20
+"""The values of a sheet may span `_FREE_CELLS`, and this many more for each value."""
+_MOST_UNPACKED_BYTES: Final = 1 << 29
 _MOST_COLUMNS: Final = 16_384
 _ROW_OR_CELL: Final = re.compile(
     rb"<(?:\w+:)?(?:(row)|c)(?=[\s/>])"
     rb"""(?:[^<>]*?\sr\s*=\s*["']([A-Za-z]*)(\d+)["'])?[^<>]*>"""  # The cell's position, which is optional.
     rb"(\s*(?:<(?:\w+:)?f\b[^<>]*>[^<]*(?:</(?:\w+:)?f>\s*)?)?"  # Its formula.
     rb"<(?:\w+:)?(?:is\b|v\b[^<>/]*>[^<]))?"  # Its value.
+)
+_STYLE_OF_LARGE_NUMBER: Final = re.compile(
+    rb"""\ss=["']\d+["'](?=[^<>]*>\s*(?:<(?:\w+:)?f\b[^<>]*>[^<]*(?:</(?:\w+:)?f>\s*)?)?"""
+    rb"<(?:\w+:)?v>(?:[-\d]\d{6}|-?[\d.]+[eE]\+?\d))"
 )
 
 
@@ -61,7 +73,9 @@ class Unseen:
         self.formats: dict[int, dict[int, str]] = {}
 
     def add_format(self, number: int, place: int, code: str) -> None:
-        if code and _FORMAT_OF_NAMES.fullmatch(code):
+        if "%" in code and _FORMAT_OF_PERCENT.match(code):
+            self.formats.setdefault(number, {})[place] = PERCENT
+        elif code and _FORMAT_OF_NAMES.fullmatch(code):
             self.formats.setdefault(number, {})[place] = code
 
     def hide(self, number: int, count: int = 1) -> None:
@@ -100,10 +114,34 @@ class Package:
         names = [name for link, name in self._links(self.workbook()) if link.get("Type", "").endswith("/styles")]
         return self.read(names[0]) if names and self.has(names[0]) else b""
 
-    def sheets(self) -> list[str]:
-        """Returns the names of the worksheet parts of an .xlsx or .xlsb file."""
+    def sheets(self) -> dict[str | None, str]:
+        """Returns the names of the worksheet parts of an .xlsx or .xlsb file, by the ids of their links."""
         links = self._links(self.workbook())
-        return [name for link, name in links if link.get("Type", "").endswith("/worksheet") and self.has(name)]
+        return {
+            one.get("Id"): name for one, name in links if one.get("Type", "").endswith("/worksheet") and self.has(name)
+        }
+
+    def check_size(self) -> None:
+        if sum(part.file_size for part in self._archive.infolist()) > _MOST_UNPACKED_BYTES:
+            detail = f"the workbook unpacks to more than {_MOST_UNPACKED_BYTES >> 20} MiB; save the sheet as CSV"
+            raise InvalidCommandError(detail)
+
+    def without_vast_dates(self) -> bytes:
+        """Returns a copy of an .xlsx file in which large numbers have no format, or b"" if there are none.
+
+        calamine fails on a whole sheet if one such number has the format of a date or a duration.
+        """
+        changed: dict[str, bytes] = {}
+        for name in self.sheets().values():
+            sheet, count = _STYLE_OF_LARGE_NUMBER.subn(b"", self.read(name))
+            changed |= {name: sheet} if count else {}
+        if not changed:
+            return b""
+        copy = BytesIO()
+        with ZipFile(copy, "w") as archive:
+            for name, written in self._names.items():
+                archive.writestr(written, changed.get(name) or self.read(name))
+        return copy.getvalue()
 
     def has(self, name: str) -> bool:
         return name in self._names
@@ -118,28 +156,45 @@ class Package:
         return [(link, _part_name(link.get("Target", ""), folder)) for link in links]
 
 
-def refuse_vast_sheets(package: Package) -> None:
-    """Raises InvalidCommandError if the values of a sheet span too many cells.
+def refuse_vast_sheets(book: Package | bytes) -> None:
+    """Raises InvalidCommandError if the values of a sheet are far apart. `book` is bytes for an .xls file.
 
-    calamine also allocates the empty cells in between, and aborts the process if memory is short. The sheets of .xls
-    are small, and calamine limits those of .ods itself.
+    calamine also allocates the empty cells in between, and aborts the process if memory is short.
     """
-    if package.workbook() in ("", "content.xml"):
-        return
-    for name in package.sheets():
-        rows, columns = (_span_of_xlsb if name.endswith(".bin") else _span_of_xlsx)(package.read(name))
-        if columns > _MOST_COLUMNS:
+    for name, cells in _filled_cells(book):
+        count, lowest, widest = 0, (0, 0), (0, 0)
+        for cell in cells:
+            count += 1
+            lowest, widest = max(lowest, cell), cell if cell[1] > widest[1] else widest
+        if widest[1] > _MOST_COLUMNS:
             raise InvalidCommandError("a cell is beyond the last column, so the workbook is damaged; save it as CSV")
-        if rows * columns > _MOST_CELLS:
+        if lowest[0] * widest[1] > _FREE_CELLS + _CELLS_PER_VALUE * count:
+            row, column = lowest if lowest[0] > count else widest
             raise InvalidCommandError(
-                f"the values of a sheet span A1:{cell_name(columns - 1, rows)}, which is more than {_MOST_CELLS:,} "
-                "cells; delete the values that are far from the table, or save the table as CSV"
+                f"cell {cell_name(column - 1, row)} of the sheet {name!r} has a value far from the table; delete it, "
+                "or copy the table into a new workbook"
             )
 
 
-def _span_of_xlsx(sheet: bytes) -> tuple[int, int]:
-    """Returns the last (row, column) numbers with a value. A row or cell without a position follows the previous."""
-    rows = columns = row = column = 0
+def _filled_cells(book: Package | bytes) -> Iterator[tuple[str, Iterable[tuple[int, int]]]]:
+    """Yields each sheet's name, and the (row, column) of its cells with a value. Both count from 1."""
+    if isinstance(book, bytes):
+        for sheet in _xls(book)[1]:
+            rows = enumerate(map(sheet.row_values, range(sheet.nrows)), 1)
+            yield sheet.name, ((row, at) for row, values in rows for at, one in enumerate(values, 1) if one != "")
+    elif book.workbook() == "content.xml":
+        for name, rows_of_sheet in groupby(_rows_of_ods(book), lambda row: row[0]):
+            yield name, (cell for _, number, row in rows_of_sheet for cell in _filled_in_ods(row, number))
+    else:
+        is_binary, parts = book.workbook().endswith(".bin"), book.sheets()
+        for name, link in (_sheets_of_xlsb if is_binary else _sheets_of_xlsx)(book).items():
+            if link in parts:
+                yield name, (_filled_in_xlsb if is_binary else _filled_in_xlsx)(book.read(parts[link]))
+
+
+def _filled_in_xlsx(sheet: bytes) -> Iterator[tuple[int, int]]:
+    """A row or cell without a position follows the previous one."""
+    row = column = 0
     column_of = cache(lambda letters: place_of(letters.decode()) + 1)
     for found in _ROW_OR_CELL.finditer(sheet):
         is_row, letters, digits, value = found.groups()
@@ -148,8 +203,7 @@ def _span_of_xlsx(sheet: bytes) -> tuple[int, int]:
             continue
         column = column_of(letters) if letters else column + 1
         if value:
-            rows, columns = max(rows, int(digits or row)), max(columns, column)
-    return rows, columns
+            yield int(digits or row), column
 
 
 def _part_name(path: str, folder: str = "") -> str:
@@ -176,8 +230,14 @@ def active_in_xlsx(package: Package) -> str:
 
 def _formats_of_xlsx(styles: bytes) -> dict[str, str]:
     root = fromstring(styles or b"<none/>")
-    codes = {one.get("numFmtId"): one.get("formatCode", "") for one in root.iterfind("{*}numFmts/{*}numFmt")}
+    codes: dict[str | None, str] = {str(number): code for number, code in _BUILT_IN.items()}
+    codes |= {one.get("numFmtId"): one.get("formatCode", "") for one in root.iterfind("{*}numFmts/{*}numFmt")}
     return {str(at): codes.get(one.get("numFmtId"), "") for at, one in enumerate(root.iterfind("{*}cellXfs/{*}xf"))}
+
+
+def _sheets_of_xlsx(package: Package) -> dict[str, str]:
+    sheets = map(_attributes, fromstring(package.read(package.workbook())).iterfind(".//{*}sheet"))
+    return {sheet["name"]: sheet.get("id", "") for sheet in sheets}
 
 
 def in_xlsx(package: Package, sheet_name: str) -> Unseen:
@@ -186,10 +246,8 @@ def in_xlsx(package: Package, sheet_name: str) -> Unseen:
     is_uncalculated = any(one.get("fullCalcOnLoad") in _TRUE for one in book.iterfind("{*}calcPr"))
     no_results = ("", "0") if is_uncalculated else ("",)
     formats = _formats_of_xlsx(package.styles())
-    sheets = map(_attributes, book.iterfind(".//{*}sheet"))
-    link = {sheet["name"]: sheet for sheet in sheets}[sheet_name]["id"]
     unseen, number = Unseen(), 0
-    with package.open_sheet(link) as file:
+    with package.open_sheet(_sheets_of_xlsx(package)[sheet_name]) as file:
         for _, row in iterparse(file):
             if _local(row.tag) != "row":
                 continue
@@ -217,26 +275,48 @@ def active_in_ods(package: Package) -> str:
 
 
 def in_ods(package: Package, sheet_name: str) -> Unseen:
-    unseen, number = Unseen(), 1
-    tables: list[str | None] = []  # A cell may hold a table of its own.
+    unseen = Unseen()
+    for name, number, row in _rows_of_ods(package):
+        if name == sheet_name:
+            _read_ods_row(row, number, unseen)
+    return unseen
+
+
+def _rows_of_ods(package: Package) -> Iterator[tuple[str, int, Element]]:
+    """Yields each row with the name of its sheet and its number."""
+    number = 1
+    tables: list[str] = []  # A cell may hold a table of its own.
     with package.open("content.xml") as file:
         for event, element in iterparse(file, ("start", "end")):
             tag = _local(element.tag)
             if tag == "table" and event == "start":
-                tables.append(_attributes(element).get("name"))
+                number = number if tables else 1
+                tables.append(_attributes(element).get("name", ""))
             elif tag == "table":
                 tables.pop()
             elif tag == "table-row" and event == "end":
-                if tables == [sheet_name]:
-                    number += _read_ods_row(element, number, unseen)
+                if len(tables) == 1:
+                    yield tables[0], number, element
+                    number += _repeats(element, "rows")
                 element.clear()
-    return unseen
 
 
-def _read_ods_row(row: Element, number: int, unseen: Unseen) -> int:
-    """Records one row in `unseen`. Returns how many times the row is repeated."""
+def _repeats(element: Element, what: str) -> int:
+    return int(_attributes(element).get(f"number-{what}-repeated", 1))
+
+
+def _filled_in_ods(row: Element, number: int) -> Iterator[tuple[int, int]]:
+    """Of a repeated cell, yields only the last."""
+    last_row, column = number + _repeats(row, "rows") - 1, 0
+    for cell in row:
+        column += _repeats(cell, "columns")
+        if not _attributes(cell).keys().isdisjoint(("value-type", "value", "formula")):
+            yield last_row, column
+
+
+def _read_ods_row(row: Element, number: int, unseen: Unseen) -> None:
     of_row = _attributes(row)
-    count, place = int(of_row.get("number-rows-repeated", 1)), 0
+    count, place = _repeats(row, "rows"), 0
     if of_row.get("visibility", "visible") != "visible":
         unseen.hide(number, count)
     for cell in row:
@@ -246,13 +326,13 @@ def _read_ods_row(row: Element, number: int, unseen: Unseen) -> int:
         if fault := _fault_of_ods_cell(cell):
             for below in range(number, number + min(count, _MOST_REPEATS)):
                 unseen.faults.setdefault(below, {}).update(dict.fromkeys(places, fault))
-        if (shown := cell.findtext("{*}p", "")).startswith("0") and shown.isdecimal():
+        shown, is_percent = cell.findtext("{*}p", ""), of_cell.get("value-type") == "percentage"
+        if is_percent or (shown.startswith("0") and shown.isdecimal()):
             for below, at in product(range(number, number + min(count, _MOST_REPEATS)), places):
-                unseen.add_format(below, at, "0" * len(shown))
+                unseen.add_format(below, at, PERCENT if is_percent else "0" * len(shown))
         if (spanned := int(of_cell.get("number-rows-spanned", 1))) > 1:
             unseen.merged += [((number - 1, at), (number + spanned - 2, at)) for at in places]
         place += width
-    return count
 
 
 def _fault_of_ods_cell(cell: Element) -> str:
@@ -335,7 +415,7 @@ def active_in_xlsb(package: Package) -> str:
 
 
 def _formats_of_xlsb(styles: bytes) -> dict[int, str]:
-    codes: dict[bytes, str] = {}
+    codes = {struct.pack("<H", number): code for number, code in _BUILT_IN.items()}
     formats: dict[int, str] = {}
     for kind, record in _records(styles):
         if kind == _FORMAT:
@@ -347,14 +427,13 @@ def _formats_of_xlsb(styles: bytes) -> dict[int, str]:
     return formats
 
 
-def _span_of_xlsb(sheet: bytes) -> tuple[int, int]:
-    number = rows = columns = 0
+def _filled_in_xlsb(sheet: bytes) -> Iterator[tuple[int, int]]:
+    number = 0
     for kind, record in _records(sheet):
         if kind == _ROW:
             number = struct.unpack_from("<I", record)[0] + 1
         elif kind in _VALUES:
-            rows, columns = max(rows, number), max(columns, struct.unpack_from("<I", record)[0] + 1)
-    return rows, columns
+            yield number, struct.unpack_from("<I", record)[0] + 1
 
 
 def in_xlsb(package: Package, sheet_name: str) -> Unseen:

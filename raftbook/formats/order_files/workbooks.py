@@ -6,13 +6,14 @@ import re
 import struct
 import zlib
 from collections.abc import Callable, Iterator
+from decimal import Decimal
 from functools import partial
 from io import BytesIO
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from xml.etree.ElementTree import ParseError
 from zipfile import BadZipFile, ZipFile
 
-from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
+from python_calamine import CalamineError, CalamineSheet, CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files.columns import Named
@@ -22,6 +23,7 @@ from raftbook.formats.order_files.order_columns import usual_names
 from raftbook.formats.order_files.rows import Row, Sheet, skipped
 from raftbook.formats.order_files.unpacking import ZIP
 from raftbook.formats.order_files.unseen import (
+    PERCENT,
     Package,
     Range,
     Unseen,
@@ -54,8 +56,58 @@ _Choice = str | Callable[[dict[str, Sheet]], str] | None
 
 class _Cells(NamedTuple):
     name: str
-    table: list[list[object]]
+    table: list[list[Any]]
     merged: list[Range] | None
+    is_visible: bool
+
+
+class Workbook:
+    """The values of a workbook's `sheets`. It raises InvalidCommandError, and the errors OF_DAMAGE.
+
+    `active()` returns the name of the sheet that was open. `unseen(name)` reads the details of a sheet.
+    """
+
+    def __init__(self, data: bytes) -> None:
+        self.active: Callable[[], str] = partial(active_in_xls, data)
+        self.unseen: Callable[[str], Unseen] = partial(in_xls, data)
+        with_merged = True  # calamine cannot load merged cells for every format.
+        if data.startswith(ZIP):
+            archive = ZipFile(BytesIO(data))
+            package = Package(archive)
+            if not (part := package.workbook()):
+                raise _refusal_of_archive(archive)
+            package.check_size()
+            refuse_vast_sheets(package)
+            active_in, unseen_in = (active_in_xlsb, in_xlsb) if part.endswith(".bin") else (active_in_xlsx, in_xlsx)
+            if part == "content.xml":
+                active_in, unseen_in = active_in_ods, in_ods
+            self.active, self.unseen = partial(active_in, package), partial(unseen_in, package)
+            if with_merged := unseen_in is in_xlsx:
+                data = package.without_vast_dates() or data
+        else:
+            refuse_vast_sheets(data)
+        book = CalamineWorkbook.from_filelike(BytesIO(data))
+        self.sheets: list[_Cells] = []
+        for one in book.sheets_metadata:
+            if one.typ == SheetTypeEnum.WorkSheet:
+                loaded = book.get_sheet_by_name(one.name, load_merged_cells=with_merged)
+                merged = loaded.merged_cell_ranges if with_merged else None
+                self.sheets.append(_Cells(one.name, _values(loaded), merged, one.visible == SheetVisibleEnum.Visible))
+
+
+def _values(sheet: CalamineSheet) -> list[list[Any]]:
+    try:
+        return sheet.to_python(skip_empty_area=False)
+    except BaseException as error:  # A panic in calamine is no Exception, and its class cannot be imported.
+        if type(error).__name__ not in ("OverflowError", "PanicException"):
+            raise
+        detail = f"the sheet {sheet.name!r} has a date or a duration that is out of range; save it as .xlsx or CSV"
+        raise InvalidCommandError(detail) from error
+
+
+def percent(value: float) -> str:
+    """Returns the number that a cell with a percent format shows, with all 15 digits that spreadsheets keep."""
+    return f"{Decimal(f'{value * 100:.15g}'):f}"
 
 
 def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named: Named = ()) -> Sheet:
@@ -64,7 +116,9 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named
     Raises InvalidCommandError if there is no such sheet, or if a different order sheet was active when it was saved.
     """
     try:
-        cells, unseen = _read(data, notes, name)
+        book = Workbook(data)
+        cells = _choose_sheet(book, notes, name)
+        unseen = book.unseen(cells.name)
     except OF_DAMAGE as error:
         raise InvalidCommandError(
             f"this is not an Excel workbook, or it is damaged ({error}); save the sheet as CSV"
@@ -85,24 +139,6 @@ def sheet_of_workbook(data: bytes, notes: list[str], name: _Choice = None, named
     return Sheet(lambda: (row for row in sheet.rows() if row.number not in hidden))
 
 
-def _read(data: bytes, notes: list[str], name: _Choice) -> tuple[_Cells, Unseen]:
-    if not data.startswith(ZIP):
-        cells = _choose_sheet(data, notes, name, partial(active_in_xls, data), with_merged=True)
-        return cells, in_xls(data, cells.name)
-    archive = ZipFile(BytesIO(data))
-    package = Package(archive)
-    workbook = package.workbook()
-    if not workbook:
-        raise _refusal_of_archive(archive)
-    refuse_vast_sheets(package)
-    if workbook == "content.xml":
-        active_in, unseen_in = active_in_ods, in_ods
-    else:
-        active_in, unseen_in = (active_in_xlsb, in_xlsb) if workbook.endswith(".bin") else (active_in_xlsx, in_xlsx)
-    cells = _choose_sheet(data, notes, name, partial(active_in, package), with_merged=unseen_in is in_xlsx)
-    return cells, unseen_in(package, cells.name)
-
-
 def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
     """Returns the error for a zip file that is not a workbook. Raises a more specific one for market data."""
     names = [name for name in archive.namelist() if not name.endswith("/")]
@@ -114,21 +150,15 @@ def _refusal_of_archive(archive: ZipFile) -> InvalidCommandError:
     return InvalidCommandError("this is a zip archive, not a workbook; if it holds a file of orders, unpack it")
 
 
-def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable[[], str], with_merged: bool) -> _Cells:
-    """Loads the chosen sheet. `with_merged` also loads merged cells, which calamine cannot do for every format."""
-    book = CalamineWorkbook.from_filelike(BytesIO(data))
+def _choose_sheet(book: Workbook, notes: list[str], name: _Choice) -> _Cells:
     filled: dict[str, _Cells] = {}
     visible: dict[str, Sheet] = {}
-    for one in book.sheets_metadata:
-        if one.typ == SheetTypeEnum.WorkSheet:
-            loaded = book.get_sheet_by_name(one.name, load_merged_cells=with_merged)
-            merged = loaded.merged_cell_ranges if with_merged else None
-            cells = _Cells(one.name, [list(row) for row in loaded.to_python(skip_empty_area=False)], merged)
-            sheet = _sheet(cells, Unseen())
-            if any(sheet.rows()):
-                filled[one.name] = cells
-                if one.visible == SheetVisibleEnum.Visible:
-                    visible[one.name] = sheet
+    for cells in book.sheets:
+        sheet = _sheet(cells, Unseen())
+        if any(sheet.rows()):
+            filled[cells.name] = cells
+            if cells.is_visible:
+                visible[cells.name] = sheet
     if callable(name):
         name = name(visible)
     if not filled:
@@ -136,7 +166,7 @@ def _choose_sheet(data: bytes, notes: list[str], name: _Choice, active: Callable
     called = {one: one if one in visible else f"{one} (hidden)" for one in filled}
     all_sheets = f"the sheets are {', '.join(called.values())}"
     if name is None:
-        name = _sheet_with_orders(visible, active, all_sheets)
+        name = _sheet_with_orders(visible, book.active, all_sheets)
     elif name not in filled:
         raise InvalidCommandError(f"the sheet {name!r} is missing or empty; {all_sheets}")
     del called[name]
@@ -182,8 +212,10 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
             if fault := unseen.faults.get(top + 1, {}).get(place):
                 unseen.add_fault(below + 1, place, fault)
 
+    filled = sorted({number for number, row in enumerate(table, 1) if row.count("") < len(row)}.union(unseen.faults))
+
     def rows() -> Iterator[Row]:
-        for number in range(1, max([len(table), *unseen.faults]) + 1):
+        for number in filled:
             values = table[number - 1] if number <= len(table) else []
             faults = unseen.faults.get(number, {})
             texts = ["" if place in faults else _text(value) for place, value in enumerate(values)]
@@ -192,7 +224,7 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
                 shown = {
                     place: text
                     for place, code in unseen.formats.get(number, {}).items()
-                    if place in numbers and texts[place].isdecimal()
+                    if place in numbers and type(values[place]) in (int, float) and texts[place]
                     if (text := _formatted(texts[place], code)) != texts[place]
                 }
                 yield Row(number, texts, numbers, faults, frozenset(borrowed.get(number, ())), shown)
@@ -202,6 +234,10 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
 
 def _formatted(digits: str, code: str) -> str:
     """Applies a number format: 42 in the format `"A-"0000` is A-0042."""
+    if code == PERCENT:
+        return f"{percent(float(digits))}%"
+    if not digits.isdecimal():
+        return digits
     parts = re.findall(r'"[^"]*"|\\.|.', code)
     extra = max(len(digits) - parts.count("0"), 0)
     padded = digits.zfill(parts.count("0"))

@@ -24,6 +24,11 @@ _LEAST_SINGLE_JUMP: Final = log(2)
 """The smallest one-time log price jump that suggests another market. Less may be a gap between sessions."""
 _CLOCK_UNIT: Final = re.compile("(hour|minute|second|ms)s?(ofday)?")
 _CONTRACT: Final = re.compile("(instrument|security|symbol|con)id|contract(id|month)?|(raw|local)symbol|expir(y|ation)")
+_OF_TRADES: Final = re.compile(
+    "(taker)?side|direction|(trade|last)?(size|qty|quantity|amount)|(agg)?tradeid|isbuyermaker"
+)
+"""Matches the names of columns that trades have."""
+_NEARLY_ALL: Final = 0.8
 _JUMP_RATIO: Final = 5
 """A column names different markets if prices move this many times more when its value changes than within a market."""
 _FEWEST_RETURNS: Final = 2
@@ -37,26 +42,59 @@ def check_left_out(
     """Raises FaultError if ignoring one of the columns at `places` would make the rows be misread."""
     lacks_clock = not any(time % _DAY_S for time in times) and 3 * len({*times}) <= 2 * len(times)
     has_jumps = max(prices) > min(prices) * (1 + _LEAST_JUMP)
+    has_repeats = 5 * len({*times}) <= 3 * len(times)
+    starts_again = sorted(times) not in (times, times[::-1])
+    may_be_series = (has_repeats or starts_again) and not _are_trades(columns, places)
     for place in places:
         name = columns.name(place)
         is_symbol = WORDS.field_of(name) == "symbol"
         is_contract = _CONTRACT.fullmatch(plain_name(name))
-        if not (lacks_clock or has_jumps or is_symbol or is_contract):
+        if not (lacks_clock or has_jumps or is_symbol or is_contract or may_be_series):
             continue
         cells = [text_of(row[place]) if place < len(row) else "" for row in batch.rows]
         called = f"column {name or place + 1!r}"
         is_side = WORDS.field_of(name) == "side" and max(map(len, cells)) == 1  # Databento writes A, B and N.
         alternate = is_contract and _alternate(cells, times)
         if alternate or (not is_side and _separates(cells, prices, is_symbol=is_symbol)):
-            first, second, *_ = dict.fromkeys(filter(None, cells))
-            sentence = f"{called} separates several markets, such as {shown(first)} and {shown(second)}"
-            raise several_markets(batch.fault(cells.index(second), sentence), place, first)
+            raise _mixed(batch, called, place, cells)
         if lacks_clock and len(columns.time) == 1 and (fields := _time_fields(columns, place, cells, times)):
             fault = batch.fault(0, f"several rows have one date, and {called} seems to hold their time of day")
             raise fault.advising(f"add {options(columns.names or [''] * len(batch.rows[0]), fields)}")
         if lacks_clock and _CLOCK_UNIT.fullmatch(plain_name(name)) and len({*cells}) > 1:
             fault = batch.fault(0, f"{called} seems to hold the time of day; name it time, and write it as 09:30:00")
             raise fault.advising(f"to play all rows of a date at once, add {options(columns.names, {place: SKIP})}")
+        if may_be_series and (_share_times(cells, times) or _restart_times(cells, times)):
+            raise _mixed(batch, called, place, cells)
+
+
+def _mixed(batch: Batch, called: str, place: int, cells: list[str]) -> FaultError:
+    first, second, *_ = dict.fromkeys(filter(None, cells))
+    sentence = f"{called} separates several markets, such as {shown(first)} and {shown(second)}"
+    return several_markets(batch.fault(cells.index(second), sentence), place, first)
+
+
+def _are_trades(columns: Columns, places: Sequence[int]) -> bool:
+    """Whether the rows have one price, and a side, a size or a trade's id. Several trades may share a time."""
+    has_signs = not columns.names or any(_OF_TRADES.fullmatch(plain_name(columns.name(at))) for at in places)
+    return len(columns.prices) == 1 and has_signs
+
+
+def _share_times(labels: list[str], times: list[float]) -> bool:
+    """Whether nearly every time comes once for each label. Labels may come and go, as countries join a table."""
+    by_time: dict[float, list[str]] = {}
+    for label, time in zip(labels, times, strict=True):
+        by_time.setdefault(time, []).append(label)
+    groups = list(by_time.values())
+    again = (len(({*now} & {*before}) - {""}) for before, now in pairwise(groups))
+    return sum(count for count in again if count > 1) > _NEARLY_ALL * (len(labels) - len(groups[0]))
+
+
+def _restart_times(labels: list[str], times: list[float]) -> bool:
+    """Whether one series follows another: the times start again exactly where the label changes."""
+    steps = [later - time for time, later in pairwise(times)]
+    is_rising = 2 * sum(step > 0 for step in steps) >= len(steps)
+    restarts = [step < 0 if is_rising else step > 0 for step in steps]
+    return all(labels) and any(restarts) and restarts == [one != other for one, other in pairwise(labels)]
 
 
 def several_markets(fault: FaultError, place: int, first: str) -> FaultError:

@@ -8,7 +8,7 @@ import re
 import zlib
 from collections.abc import Callable, Generator, Iterator
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, islice, product
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, Final, NamedTuple
 from zipfile import BadZipFile, ZipFile
@@ -16,7 +16,7 @@ from zipfile import BadZipFile, ZipFile
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files.rows import MOST_ROWS_BEFORE_NAMES, decoded, unfenced
 from raftbook.formats.order_files.streams import CHUNK_BYTES
-from raftbook.formats.order_files.unpacking import ZIP, Unpacker, may_be_workbook
+from raftbook.formats.order_files.unpacking import ZIP, Unpacker, check_size, may_be_workbook
 from raftbook.formats.price_files.batches import Batch, FaultError, unknown_form
 
 Batches = Generator[Batch, None, None]
@@ -31,6 +31,7 @@ _JSON: Final = re.compile(rb'\s*(?:(?P<array>\[)\s*[\[{\]]|\{|\[\s*["0-9])')
 _BETWEEN_VALUES: Final = re.compile(r"[\s,]*")
 _NO_DATA: Final = re.compile(r"(.*/)?\..*|.*/|.*\.CHECKSUM")
 """Matches the archive entries to ignore: hidden files, folders, and Binance's checksums."""
+_IN_PERCENT: Final = re.compile(r"(?i)^[^0-9]*%|\(%\)|percent|(\b|_)pct\b")
 _AGAIN: Final = "fetch or copy it again"
 
 
@@ -52,14 +53,14 @@ def sources_of(path: Path) -> list[Source]:
     if not may_be_workbook(head):
         return [Source(partial(_of_file, path))]
     if not head.startswith(ZIP):
-        return _sheets(path, is_zipped=False)
+        return _sheets(path)
     try:
         with ZipFile(path) as archive:
             names = archive.namelist()
     except (BadZipFile, ValueError, RuntimeError) as error:
         raise FaultError(f"the zip archive is damaged or incomplete; {_AGAIN}") from error
     if "[Content_Types].xml" in names or "content.xml" in names or "_rels/.rels" in names:
-        return _sheets(path, is_zipped=True)
+        return _sheets(path)
     names = [name for name in names if not _NO_DATA.fullmatch(name)]
     if len(names) != 1:
         raise FaultError(f"the zip archive holds {len(names)} files; unpack it, and name one of them")
@@ -93,8 +94,8 @@ def _unpacked(file: IO[bytes]) -> Iterator[bytes]:
     unpacker = Unpacker()
     try:
         while chunk := file.read(CHUNK_BYTES):
-            yield unpacker.feed(chunk)
-        yield unpacker.feed(b"", is_last=True)
+            yield from unpacker.feed(chunk)
+        yield from unpacker.feed(b"", is_last=True)
     except InvalidCommandError as error:
         raise FaultError(str(error)) from error
 
@@ -179,24 +180,23 @@ def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[An
         raise FaultError(f"the JSON is damaged or incomplete; {_AGAIN}", f"row {count + 1}")
 
 
-def _sheets(path: Path, *, is_zipped: bool) -> list[Source]:
-    import python_calamine as calamine  # noqa: PLC0415 (it takes long to import)
-
-    from raftbook.formats.order_files.unseen import Package, refuse_vast_sheets  # noqa: PLC0415 (as above)
-    from raftbook.formats.order_files.workbooks import OF_DAMAGE  # noqa: PLC0415 (as above)
+def _sheets(path: Path) -> list[Source]:
+    from raftbook.formats.order_files.unseen import PERCENT  # noqa: PLC0415 (it takes long to import)
+    from raftbook.formats.order_files.workbooks import OF_DAMAGE, Workbook, percent  # noqa: PLC0415 (as above)
 
     try:
-        if is_zipped:
-            with ZipFile(path) as archive:
-                refuse_vast_sheets(Package(archive))
-        with path.open("rb") as file:
-            book = calamine.load_workbook(file)
-        sheets = [
-            book.get_sheet_by_name(one.name, load_merged_cells=False)
-            for one in book.sheets_metadata
-            if one.typ == calamine.SheetTypeEnum.WorkSheet and one.visible == calamine.SheetVisibleEnum.Visible
-        ]
-        return [Source(partial(_of_sheet, sheet.to_python(skip_empty_area=False)), sheet.name) for sheet in sheets]
+        check_size(path.stat().st_size)
+        book = Workbook(path.read_bytes())
+        visible = [sheet for sheet in book.sheets if sheet.is_visible]
+        for name, rows, _, _ in visible:
+            # In a column such as `Yield (%)`, a cell that shows 5% means 5, though it holds 0.05.
+            top = rows[:MOST_ROWS_BEFORE_NAMES]
+            places = {at for row in top for at, cell in enumerate(row) if _IN_PERCENT.search(str(cell))}
+            for number, codes in book.unseen(name).formats.items() if places else ():
+                for row, at in product(rows[number - 1 : number], places):
+                    if codes.get(at) == PERCENT and type(row[at]) in (int, float):
+                        row[at] = float(percent(row[at]))
+        return [Source(partial(_of_sheet, sheet.table), sheet.name) for sheet in visible]
     except InvalidCommandError as error:
         raise FaultError(str(error)) from error
     except OF_DAMAGE as error:
@@ -218,7 +218,10 @@ def _of_arrow(path: Path, *, is_feather: bool) -> Batches:
     def values(column: Any) -> Any:
         if pa.types.is_timestamp(column.type):  # In UTC. Nanoseconds would need pandas.
             column = column.cast(pa.timestamp("us"), safe=False)
-        return column.to_pylist()
+        try:
+            return column.to_pylist()
+        except (ValueError, OverflowError):  # Python lacks such a value. That matters only if the column is used.
+            return [_python_value(cell) for cell in column]
 
     with path.open("rb") as file:
         try:
@@ -238,3 +241,10 @@ def _of_arrow(path: Path, *, is_feather: bool) -> Batches:
                     number += len(rows)
         except (pa.ArrowException, OSError, ValueError, OverflowError) as error:
             raise FaultError(f"the {kind} file is damaged or incomplete; {_AGAIN}") from error
+
+
+def _python_value(cell: Any) -> Any:
+    try:
+        return cell.as_py()
+    except (ValueError, OverflowError):
+        return str(cell.type)

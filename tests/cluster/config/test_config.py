@@ -82,7 +82,10 @@ def test_the_error_for_an_unreadable_config_file_gives_the_cause(tmp_path: Path)
     with pytest.raises(ConfigError, match="not UTF-8 at byte 21"):
         load_config(tmp_path / "latin.toml", {})
     (tmp_path / "huge.toml").write_bytes(b"#" * (1 << 21))
-    with pytest.raises(ConfigError, match="larger than 1048576 bytes"):
+    with pytest.raises(ConfigError, match="name: missing"):
+        load_config(tmp_path / "huge.toml", {})
+    (tmp_path / "huge.toml").write_bytes(b"#" * ((1 << 25) + 1))
+    with pytest.raises(ConfigError, match="may have at most 32 MiB"):
         load_config(tmp_path / "huge.toml", {})
 
 

@@ -18,7 +18,7 @@ NAMES = ["Symbol", "Side", "Qty", "Price", "Account"]
 ORDER = ["ACME", "Buy", 100, "99.50", "alice"]
 OTHER = ["ACME", "Sell", 5, 101, "bob"]
 BLANK = "no values of an order"
-NO_ACCOUNT = "warning: the account is empty, so the order is for the account 'default'"
+NO_ACCOUNT = "warning: the account is empty, which means the account 'default'"
 NOT_AVAILABLE = b'<c t="e"><f>NA()</f><v>#N/A</v></c>'
 
 
@@ -50,24 +50,24 @@ def test_an_error_or_uncomputed_formula_is_refused_with_its_cell_reference(cell,
 @pytest.mark.parametrize("value", ["<v>1</v>", "<f>A1</f><v>1</v>", "<is><t>x</t></is>"])
 def test_a_value_in_the_last_cell_of_a_sheet_is_refused_and_does_not_abort_the_process(value):
     cell = f'<c r="XFD1048576" t="{"inlineStr" if "<is>" in value else "n"}">{value}</c>'.encode()
-    with pytest.raises(InvalidCommandError, match="the values of a sheet span A1:XFD1048576"):
+    with pytest.raises(InvalidCommandError, match="cell XFD1048576 of the sheet 'Other' has a value far"):
         read(workbook({"Orders": [NAMES, ORDER], "Other": [["a note"], [cell]]}))
 
 
 @pytest.mark.parametrize(
-    ("far", "span"),
+    ("far", "cell"),
     [
-        ([[b"<c/>" * 10_000, 1], *[[]] * 9_999, [1]], "A1:NTQ10001"),
-        ([[b'<c r="XFC1"/>', 1], [b'</row><row r="1048575">'], ["x"]], "A1:XFD1048576"),
+        ([[b"<c/>" * 10_000, 1], *[[]] * 9_999, [1]], "A10001"),
+        ([[b'<c r="XFC1"/>', 1], [b'</row><row r="1048575">'], ["x"]], "A1048576"),
     ],
 )
-def test_a_very_distant_value_is_refused_even_if_its_cell_has_no_reference(far, span):
-    with pytest.raises(InvalidCommandError, match=f"the values of a sheet span {span},"):
+def test_a_very_distant_value_is_refused_even_if_its_cell_has_no_reference(far, cell):
+    with pytest.raises(InvalidCommandError, match=f"cell {cell} of"):
         read(workbook({"Orders": [NAMES, ORDER], "Other": far}))
 
 
 def test_a_very_distant_value_is_refused_in_an_xlsb_file():
-    with pytest.raises(InvalidCommandError, match="the values of a sheet span A1:NTP10002"):
+    with pytest.raises(InvalidCommandError, match="cell NTP2 of the sheet 'Orders'"):
         read(binary_workbook([NAMES, [""] * 10_000, *[[]] * 9_999, ORDER], (0, 0, 0, 0)))
 
 
@@ -75,7 +75,7 @@ def test_a_very_distant_value_is_refused_in_an_ods_file():
     value = '<table:table-cell office:value-type="float" office:value="1"/>'
     gap = '<table:table-cell table:number-columns-repeated="16000"/>'
     rows = f'<table:table-row>{value}</table:table-row><table:table-row table:number-rows-repeated="1000000">{gap}'
-    with pytest.raises(InvalidCommandError, match="damaged"):
+    with pytest.raises(InvalidCommandError, match="cell WQK1000002 of"):
         read(open_document(f"{rows}</table:table-row><table:table-row>{gap}{value}</table:table-row>"))
 
 
@@ -149,7 +149,7 @@ def test_a_workbook_is_read_even_if_its_xml_parts_are_not_in_the_xl_folder(folde
 
 
 def accounts_or_faults(data, sheet=None):
-    reader = OrderFileReader(sheet=sheet)
+    reader = OrderFileReader(sheet=sheet, allows_doubtful=True)
     lines = [*reader.feed(data), *reader.finish()]
     return {line.number: line.fault or json.loads(line.text).get("account") for line in lines}, reader.notes
 
@@ -277,3 +277,43 @@ def test_errors_and_filtered_rows_are_detected_in_ods_files_of_other_programs(at
     found, notes = accounts_or_faults(open_document(rows + rest))
     assert (list(found), notes) == ([4], ["lines 2, 3 skipped: hidden in the workbook"])
     assert found[4].startswith(f"cell E4 (column 'Account') holds {fault}")
+
+
+def test_one_value_in_the_last_row_is_refused_with_its_cell():
+    with pytest.raises(InvalidCommandError, match="cell E1048576 of the sheet 'Orders'"):
+        read(workbook({"Orders": [NAMES, ORDER, [b'<c r="E1048576"><v>1</v></c>']]}))
+
+
+@pytest.mark.parametrize(
+    ("code", "value", "percent"),
+    [("0%", 0.05, "5"), ("0.0%;[Red]-0.0%", 0.07, "7"), ("0%", 0.01125, "1.125"), ('0.0"%"', 5, "5"), (r"0\%", 5, "5")],
+)
+def test_a_percent_format_counts_only_in_a_column_of_percents(code, value, percent):
+    cells = [f'<c s="1"><v>{number}</v></c>'.encode() for number in (0.65, value)]
+    rows = [[*NAMES[:4], "trailing_percent", "type"], [*ORDER[:3], *cells, "stop"]]
+    (order,), _ = read(workbook({"Orders": rows}, number_format=code))
+    assert (order["price"], order["trailing_percent"]) == ("0.65", percent)
+
+
+def test_a_percent_cell_is_read_as_it_shows_in_an_ods_file():
+    def texts(*words):
+        return "".join(
+            f'<table:table-cell office:value-type="string"><text:p>{one}</text:p></table:table-cell>' for one in words
+        )
+
+    names, order = texts(*NAMES[:3], "type", "trailing_percent"), texts("ACME", "sell", "1", "stop")
+    order += '<table:table-cell office:value-type="percentage" office:value="0.05"/>'
+    data = open_document("".join(f"<table:table-row>{row}</table:table-row>" for row in (names, order)))
+    assert read(data)[0][0]["trailing_percent"] == "5"
+
+
+@pytest.mark.parametrize("code", ["[h]:mm:ss", "yyyy-mm-dd"])
+@pytest.mark.parametrize("value", [1799160000, -(2**63), 3_000_000, 999_999, -99_999, -1, "1E+300"])
+def test_a_date_out_of_range_in_an_unused_column_is_ignored(code, value, capfd):
+    rows = [[*NAMES, "Note"], [*ORDER, f'<c s="1"><v>{value}</v></c>'.encode()]]
+    assert read(workbook({"Orders": rows}, number_format=code))[0] == [ALICE]
+    assert capfd.readouterr().err == ""
+
+
+def test_a_newer_error_value_in_an_unused_column_is_ignored():
+    assert read(workbook({"Orders": [[*NAMES, "Note"], [*ORDER, b'<c t="e"><v>#SPILL!</v></c>']]}))[0] == [ALICE]

@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 import shlex
 
+import pyarrow as pa
 import pytest
+from pyarrow import parquet
 
 from raftbook.errors import PriceFileError
 from raftbook.formats.price_files import read_recording
 from raftbook.formats.price_files.table import Table
+from tests.formats.order_files.made_workbooks import workbook
 
 
 @pytest.fixture
@@ -29,6 +32,8 @@ def read(tmp_path):
         ("time,permno,price", "2024-03-13 12:0#,17,60#\n2024-03-13 12:0#,18,3#", "'permno' separates"),
         ("time,sym,price", "2024-03-13 12:0#,A,60#\n2024-03-13 12:0#,C,60#.5", "'sym' separates"),
         ("time,instrument_id,price", "2024-03-13 12:0#,5,60#\n2024-03-13 12:0#,7,60#.5", "separates"),
+        ("time,area,price", "2024-03-13 12:0#,North,60#\n2024-03-13 12:0#,South,60#.5", "'area' separates"),
+        ("time,zone,volume,price", "2024-03-13 12:0#,1,5,60#\n2024-03-13 12:0#,2,5,60#", "'zone' separates"),
         ("time,symbol,price", "2024-03-13 12:0#,A,60#\n2024-03-13 12:0#,C,3#", "the symbol is 'C'"),
         ("DATE,TIME_M,PRICE", "2024-03-13,12:0#:00.100200300,60#", "'TIME_M' seems"),
         ("date,seen,price", "2024-03-13,2024-03-13 12:0#,60#", "'seen' seems"),
@@ -136,3 +141,29 @@ def test_a_contract_roll_is_accepted_even_if_the_earlier_contract_returns(tmp_pa
     rows = [f"2024-03-0{day},{contract},60{contract}\n" for day, contract in enumerate(contracts, 1)]
     (tmp_path / "a.csv").write_text("".join(["time,instrument_id,price\n", *rows]))
     assert len(list(read_recording(tmp_path / "a.csv", tmp_path / "spool").points())) == 6
+
+
+def test_trades_that_share_their_times_are_one_market(read):
+    assert read("time,venue,size,price", "2024-03-13 12:0#,N,1,60#\n2024-03-13 12:0#,Q,2,60#.5").first_price == 601
+
+
+def test_one_series_after_another_is_refused_with_the_option_that_chooses_one(tmp_path):
+    rows = [f"{land},2024-03-0{day},{50 + day}" for land in ("Austria", "Belgium") for day in range(1, 8)]
+    (tmp_path / "a.csv").write_text("\n".join(["Country,Date,Price", *rows]))
+    with pytest.raises(PriceFileError, match='--column "only=1:Austria"'):
+        read_recording(tmp_path / "a.csv", tmp_path / "spool")
+
+
+@pytest.mark.parametrize("kind", [pa.duration("ns"), pa.time64("ns"), pa.timestamp("us"), pa.list_(pa.duration("ns"))])
+def test_an_unused_column_that_python_cannot_hold_does_not_stop_a_parquet_file(tmp_path, kind):
+    value = [1234] if pa.types.is_list(kind) else 2**62 if pa.types.is_timestamp(kind) else 1234
+    table = pa.table({"time": [1767225600, 1767225660], "price": [5.0, 6.0], "other": pa.array([value] * 2, kind)})
+    parquet.write_table(table, tmp_path / "a.parquet")
+    assert read_recording(tmp_path / "a.parquet", tmp_path / "spool").first_price == 5
+
+
+@pytest.mark.parametrize(("name", "price"), [("Price", "0.65"), ("Yield (%)", "65")])
+def test_a_percent_cell_counts_as_it_shows_only_in_a_column_of_percents(tmp_path, name, price):
+    rows = [["time", name], *([f"2024-03-0{day}", b'<c s="1"><v>0.65</v></c>'] for day in (1, 2))]
+    (tmp_path / "a.xlsx").write_bytes(workbook({"A": rows}, number_format="0%"))
+    assert str(read_recording(tmp_path / "a.xlsx", tmp_path / "spool", [f"price={name}"]).first_price) == price
