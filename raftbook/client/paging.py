@@ -18,7 +18,7 @@ Limit: TypeAlias = int | Literal["all"] | None
 Ask: TypeAlias = Callable[..., Awaitable[Answer]]
 """Sends the request for one page. It takes the options of a read, and parameters by name."""
 
-DEFAULT_ROWS: Final = 100
+DEFAULT_TRADES: Final = 100
 DEFAULT_CANDLES: Final = 500
 ROWS_PER_PAGE: Final = 5_000
 TRADES_PER_PAGE: Final = 1_000
@@ -44,15 +44,15 @@ async def all_pages(ask: Ask, read: ReadOptions, size: int | None = None) -> Tab
 
 
 async def history_rows(ask: Ask, read: ReadOptions, limit: Limit) -> Table[Any]:
-    if limit == "all":
+    if limit in (None, "all"):
         return _warn_of_gap(await all_pages(ask, read))
-    answer = await ask(read, limit=str(DEFAULT_ROWS if limit is None else plain(limit)))
+    answer = await ask(read, limit=str(plain(limit)))
     return _marked(documents_of(answer), limit, is_cut=_NEXT["cursor"] in answer.headers)
 
 
 async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None) -> Table[Trade]:
     if limit != "all":
-        size = _Size(limit, DEFAULT_ROWS, TRADES_PER_PAGE)
+        size = _Size(limit, DEFAULT_TRADES, TRADES_PER_PAGE)
         answer = await ask(read, limit=size.asked, from_trade_id=first_id)
         return size.cut(documents_of(answer), keeps_last=first_id is None)
     found, end_index = [], 0
@@ -136,5 +136,5 @@ def _joined(found: list[Table[Any]]) -> Table[Any]:
 def _warn_of_gap(rows: Table[Any]) -> Table[Any]:
     if rows.complete_from:
         lack = f"this node does not know everything from before log index {rows.complete_from}"
-        warnings.warn(f'limit="all" may miss old rows: {lack}; another node may know more', IncompleteWarning, 4)
+        warnings.warn(f"this list may miss old rows: {lack}; another node may know more", IncompleteWarning, 4)
     return rows

@@ -53,6 +53,8 @@ STAMPS_HEADER: Final = "Raftbook-Stamps"
 """Every answer of a server that takes stamped commands has this header, with the value 1."""
 CROWDED_HEADER: Final = "Raftbook-Crowded"
 """A node with many WebSockets adds this header to its answers, with the value 1."""
+MEMBERS_HEADER: Final = "Raftbook-Members"
+"""A checksum of the API addresses that a node lists. When it changes, a client asks for them again."""
 LOG_TIME_HEADER: Final = "Raftbook-Log-Time"
 """The header with the log time in nanoseconds, for clients whose own clock may be wrong."""
 

@@ -345,7 +345,7 @@ class TestCancelOnDisconnect:
         monkeypatch.setattr(Socket, "accepts_guard", False)
 
     async def test_each_connection_sends_orders_only_after_cancel_on_disconnect_is_confirmed(self):
-        async with (venue := Venue()).session(cancel_on_disconnect="alice") as session:
+        async with (venue := Venue([accepted()])).session(cancel_on_disconnect="alice") as session:
             session.send(new("a"))
             for end in (StreamEndedError("gone"), {"request_id": 1, "report": accepted()}):
                 await (socket := venue.sockets[-1]).say({"type": "of_a_later_release"})
@@ -353,7 +353,19 @@ class TestCancelOnDisconnect:
                 await socket.say(GUARDED)
                 assert [one["op"] for one in socket.sent[1:]] == ["new"]
                 await socket.say(end)
-        assert session.reconnections == 1
+        assert (session.reconnections, [asked.commands[0]["op"] for asked in venue.asked]) == (1, ["cancel_all"])
+
+    async def test_a_session_sends_no_order_until_its_cancel_after_a_reconnect_has_run(self):
+        venue = Venue(problem(503), problem(503), [accepted()])
+        async with venue.session(cancel_on_disconnect="alice") as session:
+            await venue.sockets[0].say(GUARDED)
+            await venue.sockets[0].say(StreamEndedError("gone"))
+            session.send(new("a"))
+            await venue.sockets[1].say(GUARDED)
+            assert (venue.sockets[1].sent, len(venue.asked)) == ([GUARD], 2)
+            await asyncio.sleep(1)
+            assert ([one["op"] for one in venue.sockets[1].sent[1:]], len(venue.asked)) == (["new"], 3)
+            await venue.sockets[1].answer(1, accepted())
 
     @pytest.mark.parametrize(
         ("message", "is_instance", "guards"),
@@ -402,7 +414,7 @@ class TestCancelOnDisconnect:
             if closes:
                 await venue.http.aclose()
             await venue.sockets[0].say(StreamEndedError("gone"))
-        assert ["(gone). The orders of alice were or will be" in one for one in caplog.messages] == [True] * count
+        assert ["(gone), and cancels the orders of alice" in one for one in caplog.messages] == [True] * count
 
 
 class TestWaitingForPendingCommands:

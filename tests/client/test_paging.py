@@ -50,10 +50,22 @@ def test_a_table_reports_whether_its_limit_truncated_it(read):
             read(limit=wrong)
 
 
-def test_a_truncated_table_warns_only_if_the_caller_gave_no_limit(read, monkeypatch):
+@pytest.mark.parametrize("name", ["fills", "ledger"])
+def test_the_list_of_an_account_is_whole_without_a_limit(name):
+    with raftbook.in_memory("spot") as exchange:
+        exchange.sell("BTCUSDT", "0.15", price=60_000, account="bob")
+        exchange.submit_many([new(f"a{n}", symbol="BTCUSDT", price=60_000, quantity="0.001") for n in range(150)])
+        whole = getattr(exchange, name)(account="alice", from_time=0)
+        assert (len(whole) >= 150, whole.is_cut) == (True, False)
+        assert whole == getattr(exchange, name)(account="alice", limit=999)
+
+
+@pytest.mark.parametrize("name", ["trades", "candles"])
+def test_a_truncated_table_warns_only_if_the_caller_gave_no_limit(exchange, name, monkeypatch):
+    read = partial(getattr(exchange, name), "BTCUSDT")
     read().to_pandas()
-    for name in ("ROWS", "CANDLES"):
-        monkeypatch.setattr(paging, f"DEFAULT_{name}", 5)
+    for kind in ("TRADES", "CANDLES"):
+        monkeypatch.setattr(paging, f"DEFAULT_{kind}", 5)
     read(limit=5).to_pandas()
     with pytest.warns(IncompleteWarning, match='limit="all"') as told:
         assert len(read().to_pandas()) == 5
@@ -127,13 +139,17 @@ async def test_a_whole_book_comes_from_another_node_if_the_first_dies_midway(cli
 
 
 def test_the_command_line_says_when_more_rows_exist(served, monkeypatch):
-    monkeypatch.setattr(paging, "DEFAULT_ROWS", 2)
+    monkeypatch.setattr(paging, "DEFAULT_TRADES", 2)
     with raftbook.connect(served.first) as client:
         client.submit_many([new(f"{side}{n}", side=side, account=side) for n in range(3) for side in ("buy", "sell")])
     for options, rows in (((), 2), (("--limit", "2"), 2), (("--limit", "all"), 3)):
         result = CliRunner().invoke(app, ["trades", "ACME", "--url", served.first, "-o", "csv", *options])
         assert len(result.stdout.splitlines()) == 1 + rows
         assert ("--limit all" in result.stderr) == (not options)
+    monkeypatch.setattr("cli.commands.trading.history.TABLE_ROWS", 2)
+    for output, is_cut in ("csv", False), ("json", False), ("table", True):
+        result = CliRunner().invoke(app, ["fills", "--account", "buy", "--url", served.first, "-o", output])
+        assert (result.stdout.count("ACME"), "--limit all" in result.stderr) == (2 if is_cut else 3, is_cut)
 
 
 def test_the_command_line_says_that_a_book_has_more_levels(served):

@@ -11,6 +11,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from raftbook import in_memory
 from raftbook.client import RaftbookClient, plain_values
 from raftbook.client.arguments import as_document, checked_commands, new_order, times
 from raftbook.errors import InvalidCommandError
@@ -32,7 +33,11 @@ def later(pd):
 @pytest.mark.parametrize(
     ("fields", "order_type"),
     [
-        ({"price": None}, "market"),
+        ({}, "market"),
+        ({"price": None, "order_type": "market"}, "market"),
+        ({"price": None, "spend": 5}, "market"),
+        ({"price": None, "stop_price": 5}, "stop"),
+        ({"price": 5, "stop_price": None}, "limit"),
         ({"spend": 5}, "market"),
         ({"price": 0}, "limit"),
         ({"peg": "same_side"}, "limit"),
@@ -44,6 +49,16 @@ def later(pd):
 )
 def test_the_prices_of_an_order_decide_its_type(fields, order_type):
     assert new_order("buy", "ACME", fields)["order_type"] == order_type
+
+
+@pytest.mark.parametrize("name", ["price", "stop_price", "trailing_percent", "peg"])
+def test_a_price_of_none_raises_instead_of_sending_a_market_order(name):
+    with in_memory("single") as exchange:
+        exchange.sell("ACME", 1, price=9999, account="bob")
+        with pytest.raises(TypeError, match=f'^{name}: got None, so nothing was sent; .* order_type="market"'):
+            exchange.buy("ACME", 1, account="amy", **{name: None})
+        assert not exchange.fills()
+        assert exchange.buy("ACME", 1, account="amy")["order"]["status"] == "filled"
 
 
 @pytest.mark.parametrize(

@@ -128,15 +128,15 @@ async def test_discovered_nodes_are_shuffled_and_configured_urls_keep_their_orde
     assert [order[:2] for order in orders] == [(proxy.url, own[2].url)] * 2
 
 
-async def test_a_reconnect_skips_discovery_and_learns_new_members_later(venue):
+async def test_a_reconnect_does_not_wait_for_the_list_of_new_members(venue):
     _, (first, second, third) = venue
     async with RaftbookClient(first.url, second.url) as client, client.session() as session:
         first.node.execute(AddNode("n4", "new:7101", "new:8101"))
         second.paths.clear()
         first.link.cut(refuse=True)
         await session.submit(new("a1"))
-        assert (second.paths, third.paths) == (["/v1/stream"], [])
-        await asyncio.sleep(31)
+        await asyncio.sleep(0.1)
+        assert (second.paths, third.paths) == (["/v1/stream", "/v1/cluster"], [])
         assert "http://new:8101" in client.urls
 
 

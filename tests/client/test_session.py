@@ -235,3 +235,15 @@ async def test_an_open_connection_starts_stamping_commands_after_a_cluster_upgra
             nodes.views[0].takes_stamps = order["client_order_id"] != "a0"
             await asyncio.sleep(4.9)
     assert client.has_stamps
+
+
+async def test_a_session_cancels_the_orders_that_its_dead_node_has_left_before_it_sends_new_ones(
+    client, nodes, monkeypatch
+):
+    monkeypatch.setattr("raftbook.serving.desk.desk.Visit.cancel_on_close", lambda *_: None)
+    async with client.session(cancel_on_disconnect="alice") as session:
+        await session.submit(new("old"))
+        await session.submit(new("bobs", account="bob"))
+        nodes.kill_first()
+        await session.submit(new("newer"))
+        assert [order["client_order_id"] for order in await client.orders()] == ["bobs", "newer"]

@@ -7,7 +7,7 @@ from itertools import count
 
 import pytest
 
-from raftbook.client.transport.pacing import Throttle
+from raftbook.client.transport.pacing import Throttle, retry_after_s
 from raftbook.client.transport.stay import CALM_S, Probes, Stay, Trouble
 
 STALE, SILENT, SLOW, BEHIND = Trouble
@@ -108,6 +108,10 @@ def test_a_node_that_soon_goes_stale_again_is_left_even_while_it_is_fresh(fresh_
         ("-3", [0.2, 0.4]),
         ("1", [1, 1, 1, 1.6]),
         ("9" * 400, [5, 5]),
+        ("Thu, 01 Jan 1970 00:00:03 GMT", [3]),
+        ("Thursday, 01-Jan-70 00:00:03 GMT", [3]),
+        ("Thu Jan  1 00:00:03 1970", [3]),
+        ("Wed, 31 Dec 1969 10:00:00 GMT", [0.2]),
         ("Mon, 04 Jan 2027 10:00:00 GMT", [5]),
     ],
 )
@@ -115,8 +119,13 @@ def test_the_pause_after_a_429_doubles_and_heeds_retry_after_for_up_to_5_seconds
     throttle, now = Throttle(), 0.0
     for pause_s in pauses_s:
         for _ in range(2):  # A second refusal within the pause changes nothing.
-            throttle.refuse(retry_after, now, 1.0)
+            throttle.refuse(retry_after_s({"Retry-After": retry_after}, 0.0), now, 1.0)
         assert throttle.until - now == pytest.approx(pause_s)
         now = throttle.until
-    throttle.refuse("", now + 5, 1.0)
+    throttle.refuse(0.0, now + 5, 1.0)
     assert throttle.until == pytest.approx(now + 5.2)
+
+
+def test_a_date_in_retry_after_counts_from_the_proxys_own_date():
+    headers = {"Retry-After": "Mon, 04 Jan 2027 10:00:02 GMT", "Date": "Mon, 04 Jan 2027 10:00:00 GMT"}
+    assert retry_after_s(headers, now_s=0.0) == 2

@@ -110,14 +110,14 @@ async def test_starting_a_watch_with_a_cancel_after_timer_stops_a_lost_order_fro
 def test_a_command_stays_in_doubt_until_it_is_superseded_or_expires():
     (outcomes := Outcomes(RLock())).add(state := AccountState("amy", None))
     outcomes.doubt(Stamp(1, 5, 0, 0), 100)
-    outcomes.fence(Stamp(1, 4, 0, 0), 10)
-    outcomes.fence(Stamp(2, 6, 0, 0), 11)
+    outcomes.fence(Stamp(1, 4, 0, 0), {"log_index": 10})
+    outcomes.fence(Stamp(2, 6, 0, 0), {"log_index": 11})
     assert not outcomes.expired("amy", 100)
     expired = outcomes.expired("amy", 101)
     outcomes.doubt(Stamp(1, 6, 0, 0), 200)
     outcomes.settle(expired, 12)
     assert outcomes.doubts == {1: (6, 200, None)}
-    outcomes.fence(Stamp(1, 7, 0, 0), 13)
+    outcomes.fence(Stamp(1, 7, 0, 0), {"log_index": 13})
     assert (outcomes.doubts, state.settled_index) == ({}, 13)
 
 

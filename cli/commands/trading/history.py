@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -15,7 +15,7 @@ from cli.common import options
 from cli.common.access import Access, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.display.errors import WrongUsageError, tell, tell_gap
-from cli.display.output import print_result
+from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import FILLS, SETTLEMENTS
 from cli.display.spreadsheet import (
     COLUMNS,
@@ -28,6 +28,9 @@ from cli.display.spreadsheet import (
     print_rows,
 )
 from cli.display.tables import FittingTable, Json
+
+if TYPE_CHECKING:
+    from raftbook.client.tables import Table
 
 app = typer.Typer()
 history_app = typer.Typer(
@@ -53,6 +56,17 @@ Until = Annotated[
     ),
 ]
 OfAccount = Annotated[str | None, options.text("--account", "ACCOUNT", "Only this account.", default=...)]
+TABLE_ROWS: Final = 100
+_LIMIT: Final = f"List the latest this many, up to 10000, or `all`. Default: all, or {TABLE_ROWS} in a table."
+
+
+def _rows_for(limit: int | None, output: OutputFormat | None) -> int | None:
+    return TABLE_ROWS if limit is None and wants_table(output) else limit
+
+
+def _tell_latest(found: Table[Any], limit: int | None) -> None:
+    if found.is_cut and limit is None:
+        tell(f"the table has only {len(found)} rows; add --limit all for all of them")
 
 
 @app.command()
@@ -64,7 +78,7 @@ def fills(
     order_id: int | None = options.number("--order-id", "Only fills of the order with this id."),
     from_time: Since = None,
     to_time: Until = None,
-    limit: int | None = options.limit(10_000),
+    limit: int | None = options.number_or_all("--limit", _LIMIT),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
@@ -84,12 +98,13 @@ def fills(
                 order_id=order_id,
                 from_time=from_time,
                 to_time=to_time,
-                limit=limit,
+                limit=_rows_for(limit, output),
                 **read._asdict(),
             ),
         ),
     )
     _tell_empty_period(from_time, to_time)
+    _tell_latest(found, limit)
     print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
 
 
@@ -101,7 +116,7 @@ def settlements(
     symbol: options.SymbolFilter = None,
     from_time: Since = None,
     to_time: Until = None,
-    limit: int | None = options.limit(10_000),
+    limit: int | None = options.number_or_all("--limit", _LIMIT),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
@@ -116,11 +131,17 @@ def settlements(
             client,
             account,
             client.settlements(
-                account=account, symbol=symbol, from_time=from_time, to_time=to_time, limit=limit, **read._asdict()
+                account=account,
+                symbol=symbol,
+                from_time=from_time,
+                to_time=to_time,
+                limit=_rows_for(limit, output),
+                **read._asdict(),
             ),
         ),
     )
     _tell_empty_period(from_time, to_time)
+    _tell_latest(found, limit)
     table = partial(FittingTable, "settlements", SETTLEMENTS)
     print_result(found, output, table, partial(print_rows, SETTLEMENT_COLUMNS))
 

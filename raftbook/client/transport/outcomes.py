@@ -1,8 +1,9 @@
-"""Tracks how a client's commands have ended, so that `watch` knows what a current view must show. Pure."""
+"""Tracks how a client's commands have ended, for the views of `watch` and for `cancel_all`. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections import deque
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 if TYPE_CHECKING:
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
 
 MOST_ACCOUNTS: Final = 1_000
 """The most accounts that one sender's unknown outcomes name. With more, they count for all accounts."""
+STRAY_KEPT_NS: Final = 60 * 10**9
+"""How long after its time limit a stray is remembered, for a `cancel_all` whose report is late."""
 _OF_OWN_ACCOUNTS: Final = ("new", "new_list", "cancel", "cancel_all", "replace", "deposit", "withdraw", "transfer")
 """The commands whose unknown outcome concerns only the accounts that they name. To others, they are anybody's."""
 _ACCOUNT_FIELDS: Final = ("account", "to_account", "maker_account", "taker_account")
@@ -28,6 +31,15 @@ class Doubt(NamedTuple):
 
 
 _NO_DOUBT: Final = Doubt(0, 0, frozenset())
+
+
+class Stray(NamedTuple):
+    """A new order or list that may still run, though its caller waits no longer. Without a stamp, it has no sender."""
+
+    sender: int | None
+    number: int
+    not_after: int
+    document: Mapping[str, object]
 
 
 class Listener(Protocol):
@@ -58,6 +70,9 @@ class Outcomes:
         self.listeners: dict[str, list[Listener]] = {}
         self.doubts: dict[int | None, Doubt] = {}
         """The unknown outcomes by sender, with the key None for commands without a stamp."""
+        self.strays: deque[Stray] = deque()
+        self._fences: dict[int | None, tuple[int, Report]] = {}
+        """For each sender, the stamp number and the report of the command that last ended its unknown outcomes."""
         self._settled_index = 0
         """The highest `settled_index` of any account. A new listener starts with it."""
 
@@ -89,15 +104,33 @@ class Outcomes:
             if command and is_own and before.accounts is not None and len(before.accounts) < MOST_ACCOUNTS:
                 accounts = before.accounts | accounts_in(command)
             self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after), accounts)
+            if command and command.get("op") in ("new", "new_list"):
+                self.strays.append(Stray(sender, number, not_after, command))
 
     def doubts_of(self, account: str) -> dict[int | None, Doubt]:
         doubts = self.doubts.copy().items()
         return {sender: one for sender, one in doubts if one.accounts is None or account in one.accounts}
 
-    def fence(self, stamp: Stamp, log_index: int) -> None:
+    def fence(self, stamp: Stamp, report: Report) -> None:
         """Notes that a stamped command has run. No lower number of its sender runs after it."""
         if (doubt := self.doubts.get(stamp.sender)) is not None and doubt.number < stamp.number:
-            self.settle({stamp.sender: doubt}, log_index)
+            self._fences[stamp.sender] = stamp.number, report
+            self.settle({stamp.sender: doubt}, report["log_index"] or 0)
+
+    def forget_strays(self, now_ns: int) -> None:
+        with self._lock:
+            while self.strays and self.strays[0].not_after + STRAY_KEPT_NS < now_ns:
+                self.strays.popleft()
+
+    def may_run_after(self, stray: Stray, reports: Sequence[Report]) -> bool:
+        """Whether a stray may run after the first of these commands, which were executed in order with one sender."""
+        number, fence = self._fences.get(stray.sender, (0, None))
+        if reports[0].get("timestamp", 0) > stray.not_after:
+            return False
+        if fence is None or number <= stray.number:
+            return True
+        is_earlier = (fence["log_index"] or 0) < (reports[0]["log_index"] or 0)
+        return not (is_earlier or any(one is fence for one in reversed(reports)))
 
     def expired(self, account: str, now_ns: int) -> dict[int | None, Doubt]:
         return {sender: doubt for sender, doubt in self.doubts_of(account).items() if doubt.not_after < now_ns}

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from datetime import UTC
+from email.utils import parsedate_to_datetime
 from math import inf
 from typing import Final
 
@@ -22,6 +25,20 @@ def busy_pause_s(problem: ProblemError) -> float:
     return max(problem.retry_after_s or 0.0, BUSY_PAUSE_S)
 
 
+def retry_after_s(headers: Mapping[str, str], now_s: float) -> float:
+    """Returns the pause that Retry-After asks for, or 0. A date counts from the answer's Date, or else from `now_s`."""
+    if (asked := headers.get("Retry-After", "")).isdecimal():
+        return float(asked)
+    return max(0.0, _epoch_s(asked, -inf) - _epoch_s(headers.get("Date", ""), now_s))
+
+
+def _epoch_s(date: str, default: float) -> float:
+    try:
+        return parsedate_to_datetime(date).replace(tzinfo=UTC).timestamp()  # HTTP has no other zone.
+    except (ValueError, OverflowError):
+        return default
+
+
 class Throttle:
     """The back-off from a proxy that answers 429. Reads and background loops wait `until` it ends, but no command."""
 
@@ -32,12 +49,10 @@ class Throttle:
     def is_recent(self, now: float) -> bool:
         return now < self.until + LONGEST_THROTTLE_S
 
-    def refuse(self, retry_after: str, now: float, share: float) -> None:
-        """Notes a refusal with this Retry-After. `share` is random, from 0.5 to 1. Only one counts in each pause."""
+    def refuse(self, asked_s: float, now: float, share: float) -> None:
+        """Notes a refusal that asks for a pause. `share` is random, from 0.5 to 1. Only one counts in each pause."""
         if now >= self.until:
             self._refusals = self._refusals + 1 if self.is_recent(now) else 1
-            # The header may also hold a date. The proxy's clock is unknown, so a date counts as a long wait.
-            asked_s = float(retry_after) if retry_after.isdecimal() else inf if retry_after.endswith("GMT") else 0.0
             own_s = share * doubled_s(self._refusals, 2 * BUSY_PAUSE_S, LONGEST_THROTTLE_S / 2)
             self.until = now + min(max(asked_s, own_s), LONGEST_THROTTLE_S)
 

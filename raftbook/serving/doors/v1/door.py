@@ -40,6 +40,7 @@ from raftbook.serving.doors.v1.signed.relay import Relay
 from raftbook.serving.doors.v1.signed.tape import DATED_PATH, SECOND, TapeHandlers
 from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
 from raftbook.serving.doors.v1.stream.cluster_watch import ClusterWatch
+from raftbook.serving.doors.v1.stream.members_watch import MembersWatch
 from raftbook.serving.doors.v1.stream.session import Stream, Watches
 from raftbook.serving.doors.v1.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.doors.v1.venue.holdings import HoldingHandlers
@@ -71,7 +72,8 @@ def door_of_node(
 ) -> Door:
     """Builds the /v1 door of a node. `sources` supply additional metrics of the process."""
     tape = TapeHandlers(desk, service)
-    stream = Stream(desk, Watches(ClusterWatch(service), CheckpointWatch(service, tape)))
+    members = MembersWatch(service)
+    stream = Stream(desk, Watches(ClusterWatch(service), CheckpointWatch(service, tape), members))
     needs = NeedHandlers(desk, service, server)
     metrics = MetricsHandlers(
         service.collect_metrics,
@@ -95,7 +97,10 @@ def door_of_node(
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
     routes = [*endpoints, stream.route, *page_routes(lambda: service.cluster.nodes.api_addresses)]
     name = service.config.cluster.name
-    return door_with(routes, partial(with_node_headers, service, desk, name, streams=lambda: stream.connections))
+    around = partial(
+        with_node_headers, service, desk, name, streams=lambda: stream.connections, members=members.version
+    )
+    return door_with(routes, around)
 
 
 def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:

@@ -14,6 +14,7 @@ from raftbook.security.signing import (
     CLUSTER_ID_HEADER,
     CROWDED_HEADER,
     LOG_TIME_HEADER,
+    MEMBERS_HEADER,
     NODE_HEADER,
     STAMPS_HEADER,
 )
@@ -37,6 +38,7 @@ _CLUSTER_ID: Final = CLUSTER_ID_HEADER.lower().encode()
 _LOG_TIME: Final = LOG_TIME_HEADER.lower().encode()
 _STAMPS: Final = STAMPS_HEADER.lower().encode()
 _CROWDED: Final = CROWDED_HEADER.lower().encode()
+_MEMBERS: Final = MEMBERS_HEADER.lower().encode()
 _STALE: Final = STALE_HEADER.lower().encode()
 _IS_FOR_THIS_CLUSTER: Final = "raftbook.is_for_this_cluster"
 """A scope key that is set once the request has passed the cluster check."""
@@ -80,7 +82,13 @@ class Node(Protocol):
 
 
 def with_node_headers(
-    service: Node, desk: Desk, cluster_name: str, app: ASGIApp, *, streams: Callable[[], int] = int
+    service: Node,
+    desk: Desk,
+    cluster_name: str,
+    app: ASGIApp,
+    *,
+    streams: Callable[[], int] = int,
+    members: Callable[[], str] | None = None,
 ) -> ASGIApp:
     cluster, keys = quote(cluster_name), desk.keys
 
@@ -98,6 +106,8 @@ def with_node_headers(
                 headers.append((_STALE, b"%d" % since))
             if streams() > CROWDED_SHARE * desk.limits.max_connections:
                 headers.append((_CROWDED, b"1"))
+            if members is not None:
+                headers.append((_MEMBERS, members().encode()))
         incarnation = service.origin if keys is None else keys.incarnation
         headers += (_NODE, incarnation.encode()), (_CLUSTER, cluster.encode())
         if (cluster_id := service.cluster_id) is not None:
