@@ -210,7 +210,7 @@ def test_protocol_handlers_import_node_internals_only_for_node_status_and_signin
     }
     signing = {"v1.signed.notes", "v1.signed.relay", "v1.stream.checkpoint_watch"}
     telling = {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.venue.needs"}
-    telling.add("v1.stream.cluster_watch")
+    telling |= {"v1.stream.cluster_watch", "v1.stream.members_watch"}
     assert reaching <= {*telling, *signing}
 
 

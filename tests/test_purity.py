@@ -31,6 +31,7 @@ PURE_LIBRARIES = {
     *("cbor2", "chardet", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
     *("contextlib.contextmanager", "typing_extensions", "websockets.frames"),
+    *("email.utils.parsedate_to_datetime", "numbers", "uuid.UUID"),
     *("python_calamine", "xlrd", "zipfile"),  # Only on bytes in memory.
     "random.Random",  # Only with a seed.
 }

@@ -12,12 +12,14 @@ import contextlib
 import ipaddress
 import os
 import socket
-import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor, Future
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from aiohappyeyeballs import AddrInfoType, start_connection
+
+from raftbook.basics.threads import fulfil, start_real_thread, unpatched
 
 LOOKUP_TIMEOUT_S: Final = 30.0
 """The time limit of a DNS lookup. By default, the system tries up to three name servers twice, for 5 s each."""
@@ -55,8 +57,10 @@ class Dialler:
                 where += f", known from an earlier lookup; {name.failure}"
         try:
             async with self._time_limit(timeout_s + HEAD_START_S * (len(addresses) - 1)):
+                # gevent may have replaced the class of sockets since the import. anyio takes only the new one.
+                kind = _Socket if issubclass(_Socket, socket.socket) else socket.socket
                 return await start_connection(
-                    addresses, happy_eyeballs_delay=HEAD_START_S, socket_factory=lambda one: _Socket(*one[:3])
+                    addresses, happy_eyeballs_delay=HEAD_START_S, socket_factory=lambda one: kind(*one[:3])
                 )
         except TimeoutError as error:
             raise DialError(f"no TCP connection within {timeout_s:g} s{where}") from error
@@ -119,9 +123,8 @@ class _Name:
         loop = asyncio.get_running_loop()
         lookup = self._lookup  # Keep a local reference, since another thread's loop may replace the attribute.
         if lookup is None or lookup.get_loop() is not loop:
-            lookup = self._lookup = loop.run_in_executor(
-                _DaemonThreads(), socket.getaddrinfo, self._host, self._port, 0, socket.SOCK_STREAM, socket.IPPROTO_TCP
-            )
+            query = self._host, self._port, 0, socket.SOCK_STREAM, socket.IPPROTO_TCP
+            lookup = self._lookup = loop.run_in_executor(_DaemonThreads(), unpatched("socket", "getaddrinfo"), *query)
             lookup.add_done_callback(self._take)
         await asyncio.wait((lookup,), timeout=HEAD_START_S if self._known else timeout_s)
         if not self._known:
@@ -146,16 +149,9 @@ class _DaemonThreads(Executor):
 
     def submit(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> Future[_Result]:
         result: Future[_Result] = Future()
-        result.set_running_or_notify_cancel()
-
-        def run() -> None:
-            try:
-                result.set_result(function(*arguments, **named))
-            except Exception as error:  # noqa: BLE001 (the future raises it)
-                result.set_exception(error)
-
+        run = partial(fulfil, result, partial(function, *arguments, **named))
         try:
-            threading.Thread(target=run, name="lookup", daemon=True).start()
+            start_real_thread(run, "lookup")
         except RuntimeError as error:
             if "interpreter shutdown" not in str(error):
                 raise

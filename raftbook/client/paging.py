@@ -24,30 +24,46 @@ ROWS_PER_PAGE: Final = 5_000
 TRADES_PER_PAGE: Final = 1_000
 CANDLES_PER_PAGE: Final = 1_500
 """The most trades, and the most candles, that a node returns in one answer."""
-_NEXT: Final = {"cursor": "Raftbook-Next-Cursor", "from_order_id": "Raftbook-Next-Order-Id"}
+_OF_ORDER: Final = "order-"
+"""Begins the cursor of a list that continues at an order id. The history's cursors are the node's own."""
 
 
-async def pages(ask: Ask, read: ReadOptions, size: int | None = None) -> AsyncIterator[Table[Any]]:
+async def pages(
+    ask: Ask, read: ReadOptions, size: int | None = None, cursor: str | None = None
+) -> AsyncIterator[Table[Any]]:
     """Yields each page of a list whose answers name the next page."""
-    following: dict[str, str] = {}
     while True:
-        answer = await ask(read, limit=str(size or ROWS_PER_PAGE), **following)
-        yield documents_of(answer)
-        read = _after(answer, read)
-        following = {name: answer.headers[header] for name, header in _NEXT.items() if header in answer.headers}
-        if not following:
+        page = _page_of(answer := await ask(read, limit=str(size or ROWS_PER_PAGE), **_from(cursor)))
+        read, cursor = _after(answer, read), page.next_cursor
+        yield page
+        if cursor is None:
             return
 
 
-async def all_pages(ask: Ask, read: ReadOptions, size: int | None = None) -> Table[Any]:
-    return _joined([page async for page in pages(ask, read, size)])
+def _from(cursor: str | None) -> dict[str, str | None]:
+    is_order = isinstance(cursor, str) and cursor.startswith(_OF_ORDER)
+    return {"from_order_id": str(cursor).removeprefix(_OF_ORDER)} if is_order else {"cursor": cursor}
 
 
-async def history_rows(ask: Ask, read: ReadOptions, limit: Limit) -> Table[Any]:
+def _page_of(answer: Answer) -> Table[Any]:
+    page, order_id = documents_of(answer), answer.headers.get("Raftbook-Next-Order-Id")
+    page.next_cursor = answer.headers.get("Raftbook-Next-Cursor") if order_id is None else _OF_ORDER + order_id
+    page.is_cut = page.next_cursor is not None
+    return page
+
+
+async def rows(
+    ask: Ask, read: ReadOptions, limit: Limit = None, cursor: str | None = None, size: int | None = None
+) -> Table[Any]:
+    """Returns a page of `limit` rows from `cursor` on, or else all those rows, which it reads in pages of `size`."""
     if limit in (None, "all"):
-        return _warn_of_gap(await all_pages(ask, read))
-    answer = await ask(read, limit=str(plain(limit)))
-    return _marked(documents_of(answer), limit, is_cut=_NEXT["cursor"] in answer.headers)
+        return _joined([page async for page in pages(ask, read, size, cursor)])
+    return _page_of(await ask(read, limit=str(plain(limit)), **_from(cursor)))
+
+
+async def history_rows(ask: Ask, read: ReadOptions, limit: Limit, cursor: str | None) -> Table[Any]:
+    found = await rows(ask, read, limit, cursor)
+    return _warn_of_gap(found) if limit in (None, "all") else found
 
 
 async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None) -> Table[Trade]:
@@ -108,14 +124,10 @@ class _Size:
     def cut(self, rows: Table[Any], *, keeps_last: bool) -> Table[Any]:
         is_cut = len(rows) > self._wanted or len(rows) == self._most
         rows[:] = rows[-self._wanted :] if keeps_last else rows[: self._wanted]
-        return _marked(rows, self._limit, is_cut=is_cut)
-
-
-def _marked(rows: Table[Any], limit: Limit, *, is_cut: bool) -> Table[Any]:
-    rows.is_cut = is_cut
-    if is_cut and limit is None:
-        rows.warning = f'the default limit has cut this table to {len(rows):,} rows; pass limit="all", or a number'
-    return rows
+        rows.is_cut = is_cut
+        if is_cut and self._limit is None:
+            rows.warning = f'the default limit has cut this table to {len(rows):,} rows; pass limit="all", or a number'
+        return rows
 
 
 def _after(answer: Answer, read: ReadOptions) -> ReadOptions:

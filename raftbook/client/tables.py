@@ -42,6 +42,8 @@ class Table(list[_T], Generic[_T]):
     """In a table of candles, the time before which candles may lack trades."""
     is_cut: bool = False
     """Whether a limit has left out rows. With the highest limit of trades or candles, a full table counts as cut."""
+    next_cursor: str | None = None
+    """Pass it as `cursor` to read the next page of orders, fills, settlements or a ledger. None on the last page."""
     warning: str | None = None
     """The IncompleteWarning of `to_pandas`, if a default limit has cut the table."""
     _row_type: str | None = None

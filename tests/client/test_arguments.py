@@ -105,11 +105,11 @@ async def test_a_symbol_or_account_that_is_not_text_raises_type_error(client):
         with pytest.raises(TypeError, match=r'^symbol: expected text such as "ACME"; got 7$'):
             make(*(["book"] if make == client.feed else []), 7)
     for attempt in (
-        client.cancel(7, order_id=1),
-        client.cancel_all(7),
-        client.replace(7, order_id=1, price="1"),
+        client.cancel(7.0, order_id=1),
+        client.cancel_all(7.0),
+        client.replace(7.0, order_id=1, price="1"),
     ):
-        with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got 7$'):
+        with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got 7.0$'):
             await attempt
-    with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got 7$'):
-        client.own_orders(7)
+    with pytest.raises(TypeError, match=r'^account: expected text such as "alice"; got 7.0$'):
+        client.own_orders(7.0)

@@ -25,4 +25,6 @@ def _schema(document: Any, handler: Callable[[Any], object]) -> object:
         twin.__doc__, twin.__module__ = document.__doc__, document.__module__
         twin.__required_keys__, twin.__optional_keys__ = document.__required_keys__, document.__optional_keys__
         document.__twin__ = twin
+    if (config := getattr(document, "__pydantic_config__", None)) is not None:
+        document.__twin__.__pydantic_config__ = config
     return handler(document.__twin__)

@@ -1,0 +1,106 @@
+"""What a web app gives the client and needs from it: its own ids, its own queries, and pages."""
+
+from __future__ import annotations
+
+import threading
+from uuid import UUID
+
+import numpy as np
+import pydantic
+import pytest
+
+import raftbook
+from raftbook.client import Asset
+from raftbook.client.arguments import Forwarded, as_document
+from raftbook.errors import ProblemError
+from tests.client.commands import new
+
+UUID_7 = UUID(int=7)
+
+
+@pytest.fixture
+def exchange():
+    with raftbook.in_memory("spot") as exchange:
+        for account in "alice", "7", str(UUID_7):
+            exchange.deposit(account, "USDT", 10_000, reference="start")
+        yield exchange
+
+
+@pytest.mark.parametrize("key", [7, np.int64(7), UUID_7])
+def test_an_integer_or_a_uuid_is_sent_as_text_in_each_call(exchange, key):
+    text = str(key)
+    assert exchange.deposit(key, "USDT", 5, reference=key)["events"][0]["reference"] == text
+    exchange.transfer("bob", key, "USDT", 1, reference=key)
+    order = exchange.buy("BTCUSDT", 1, price=10, account=key, client_order_id=key)["order"]
+    assert (order["account"], order["client_order_id"]) == (text, text)
+    (report,) = exchange.submit_many(
+        [{"symbol": "BTCUSDT", "op": "replace", "account": key, "cl_ord_id": key, "price": 9}]
+    )
+    assert report["order"] == exchange.order(account=key, client_order_id=key)
+    assert report["order"] == exchange.order(order_id=order["order_id"], client_order_id=key)
+    assert [one["order_id"] for one in exchange.orders(account=key)] == [order["order_id"]]
+    assert [one["order_id"] for one in next(exchange.watch(account=key)).orders] == [order["order_id"]]
+    assert {one["account"] for one in exchange.balances(account=key)} == {exchange.account(key)["account"]} == {text}
+    assert exchange.cancel(key, client_order_id=key)["status"] == exchange.cancel_all(key)["status"] == "accepted"
+
+
+@pytest.mark.parametrize("key", [True, np.True_, 7.0, np.float64(7), np.float32(7)])
+def test_a_boolean_or_a_float_is_no_id(exchange, key):
+    with pytest.raises(TypeError, match="account: expected text"):
+        exchange.orders(account=key)
+    order = new("a", symbol="BTCUSDT", account=key)
+    for report in exchange.submit(order), *(report for _, report in exchange.pipeline(iter([order]))):
+        assert report["status"] == "rejected"
+    assert not exchange.orders()
+
+
+def test_an_instance_passes_a_number_on_for_the_node_to_refuse():
+    assert as_document(Forwarded(new(7), None))["client_order_id"] == 7
+
+
+class Query:
+    """Like a Django QuerySet, it reads its rows when the iteration begins."""
+
+    def __init__(self) -> None:
+        self.threads = []
+
+    def __iter__(self):
+        self.threads.append(threading.current_thread())
+        return iter([new("a", account="query")])
+
+
+@pytest.mark.parametrize("call", ["submit_many", "submit_once", "pipeline"])
+def test_a_query_is_read_during_the_call_and_in_the_callers_thread(served, call):
+    with raftbook.connect(served.first) as client:
+        reports = getattr(client, call)(query := Query())
+        assert (query.threads, len(list(reports))) == ([threading.current_thread()], 1)
+
+
+@pytest.mark.parametrize(
+    ("read", "filters"), [("orders", {}), ("orders", {"status": "closed"}), ("fills", {}), ("ledger", {})]
+)
+def test_each_list_continues_from_the_cursor_of_a_page(exchange, read, filters):
+    exchange.deposit("bob", "BTC", 5, reference="start")
+    exchange.sell("BTCUSDT", 5, price=100, account="bob")
+    exchange.submit_many([new(f"a{n}", symbol="BTCUSDT", price=99 + n % 2, quantity=1) for n in range(10)])
+
+    def page(**options):
+        return getattr(exchange, read)(account="alice", **filters, **options)
+
+    pages = [page(limit=2)]
+    while pages[-1].next_cursor is not None:
+        pages.append(page(limit=2, cursor=pages[-1].next_cursor))
+    assert (len(pages) > 2, [row for one in pages for row in one]) == (True, page())
+    assert page(cursor=pages[0].next_cursor) == page()[2:]
+    for wrong in "order-x", "nonsense":
+        with pytest.raises(ProblemError) as caught:
+            page(limit=2, cursor=wrong)
+        assert caught.value.status == 400
+
+
+def test_pydantic_heeds_the_configuration_of_a_document(monkeypatch):
+    monkeypatch.setattr(Asset, "__pydantic_config__", pydantic.ConfigDict(extra="allow"), raising=False)
+    monkeypatch.delattr(Asset, "__twin__", raising=False)
+    newer = {"asset": "USD", "decimals": 2, "newer": 1}
+    assert pydantic.TypeAdapter(Asset).validate_python(newer) == newer
+    del Asset.__twin__
