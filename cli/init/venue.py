@@ -219,7 +219,7 @@ class Venue(NamedTuple):
                 [f"sudo {one}" for one in caddy],
             )
         if self.has_maker:
-            cards = f"raftbook account import people.csv --pseudonyms --deposit {STAKE}USD {admin}"
+            cards = f"raftbook account import people.csv --deposit {STAKE}USD {admin}"
             page = f" --page-url {self.origin}" if self.origin else ""
             yield "Make cards from your list of people", [cards + page]
             unit = "" if self.runs_here else ". docs/maker.md has its unit for a host"

@@ -23,6 +23,7 @@ async def check_names(page, data):
     async def show_names(roster):
         await press(page, "Names")
         await page.set_input_files("#names-file", {"name": "people.csv", "mimeType": "text/csv", "buffer": roster})
+        await page.fill("#names-encoding", "cp1252")
         await press(page, "Show names")
 
     await show_names(b"Name\nA Stranger\n")
@@ -58,6 +59,8 @@ async def test_an_imported_roster_gives_working_login_links_and_appears_in_the_r
             return await office.locator(".cards code").all_text_contents()
 
         await office.set_input_files("[name=roster]", {"name": "people.csv", "mimeType": "text/csv", "buffer": ROSTER})
+        assert await import_with("", "'José Müller' may be misread") == []
+        await office.fill("[name=encoding]", "cp1252")
         assert await import_with("5EUR", "the assets are COIN, USD") == []
         links = await import_with("1000 USD", "Imported: 2 keys and 2 deposits")
         assert await import_with("1000USD", "Imported: 0 keys and 0 deposits") == links
@@ -67,7 +70,7 @@ async def test_an_imported_roster_gives_working_login_links_and_appears_in_the_r
         async with RaftbookClient(url, api_key=operator) as client:
             listed = await client.keys()
         found = keys_of([account], KEYS["operator"], listed)[account]
-        people = read_roster(ROSTER, {"USD": 2}, [], secret=KEYS["operator"].secret).people
+        people = read_roster(ROSTER, {"USD": 2}, [], secret=KEYS["operator"].secret, encoding="cp1252").people
         assert [one["name"] for one in listed[-2:]] == sorted(one.key_name for one in people)
         await expect(report).to_contain_text("stores no name")
         stored = b"".join(file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
@@ -112,6 +115,7 @@ async def test_a_roster_import_skips_duplicates_and_the_advice_in_its_errors_wor
             await press(page, "Import")
             await expect(page.locator(".roster-report")).to_contain_text(words)
 
+        await page.select_option("[name=naming]", "pseudonyms")
         ann, ben = (pseudonym_of(KEYS["operator"].secret, name) for name in ("ann", "ben"))
 
         async def let_another_import_come_first(route):
@@ -139,11 +143,18 @@ async def test_a_roster_import_skips_duplicates_and_the_advice_in_its_errors_wor
         await import_rows("nick,Eve", "an earlier import made the account trader-", "name,Pupil")
 
         enter(url, deposit("fay", "5", "roster-USD"))  # An earlier import by name.
-        await import_rows("Fay,fay,5\nAnn,ann,5", "others of this roster have pseudonyms")
-        await import_rows("Fay,fay,5\nGus,gus,5", "the new ones get no pseudonyms")
+        await import_rows("Fay,fay,5\nGus,gus,5", "Imported: 2 keys and 1 deposit.")
+        await expect(page.locator(".roster-report")).to_contain_text("stores them for ever")
+
+        await import_rows("Ida,,5\nIda,,5", "'Ida' is repeated")
+        await page.check("[name=namesakes]")
         await press(page, "Import")
-        await expect(page.locator(".roster-report")).to_contain_text("Imported: 2 keys and 1 deposit.")
-        await expect(page.locator(".roster-report")).to_contain_text("stores for ever")
+        await expect(page.locator(".roster-report")).to_contain_text("Imported: 2 keys and 2 deposits.")
+        enter(url, deposit("trader-0000000009", "5", "by-hand"))
+        await import_rows("Jo,trader-0000000009,0", "does not know by whom")
+        await page.check("[name=used_accounts]")
+        await press(page, "Import")
+        await expect(page.locator(".roster-report")).to_contain_text("Imported: 1 key")
 
         other, account = KEYS["operator"]._replace(secret=bytes(32)), "trader-0000000003"
         enter(url, creation_of(keys_of([account], other, [])[account].key, account, f"roster:{account}"))

@@ -2,6 +2,7 @@
 
 people.py      the types of a roster, and its checks against the exchange
 roster.py      reads the list of people, and names their accounts and deposits
+naming.py      chooses between names and pseudonyms
 columns.py     finds the columns of the list that identify a person
 gradebooks.py  finds the rows of the list that are not people
 reader.py      reads a roster in a child process, for nodes

@@ -12,6 +12,7 @@ from anyascii import anyascii
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.json.typed.units import is_currency
 from raftbook.formats.order_files.columns import (
     Named,
     Words,
@@ -86,6 +87,10 @@ def why_skipped(names: Sequence[str], place: int) -> str:
     """Says why a column was skipped. A guessed field is only suggested, as using it would change account names."""
     field = _WORDS.field_of(names[place])
     return f"to read it, add {options(names, {place: field})}" if field else "it is no name and no asset"
+
+
+def may_be_name(cell: str) -> bool:
+    return cell[:1].isalpha() and not ((cell.isupper() or cell.islower()) and is_currency(cell.upper()))
 
 
 def usual_names(cells: Iterable[str]) -> int:
@@ -187,7 +192,9 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
     is_person |= any(map(look_like_ids, columns))
     ids = [at for at, cells in enumerate(columns) if look_like_ids(cells if is_person else cells[1:])]
     person = first if is_person or not below else below[0]
-    texts = [at for at in range(len(first.cells)) if person.cell(at)[:1].isalpha() and at not in emails + ids]
+    texts = [at for at in range(len(first.cells)) if may_be_name(person.cell(at)) and at not in emails + ids]
+    # Beside e-mail addresses, a column whose values repeat is a status or a class.
+    texts = [at for at in texts if not emails or 2 * len({*columns[at][1:]}) > len(below) or not below]
     fields = dict.fromkeys(texts[:1], "name") | dict.fromkeys(emails[:1], "email")
     fields |= dict.fromkeys([at for at in ids if not ROW_NUMBER.fullmatch(person.cell(at))][:1], "id")
     is_text = "".join("".join(first.cells).split()).isprintable()

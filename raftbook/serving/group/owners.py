@@ -77,9 +77,18 @@ def marks_in(name: str, account: str) -> Marks | None:
 
 
 class Owners:
-    """What an exchange knows about the owners of its accounts. `funded` are the accounts that have a balance."""
+    """What an exchange knows about the owners of its accounts.
 
-    def __init__(self, fee_accounts: Iterable[str | None], keys: Iterable[KnownKey], funded: Iterable[str]) -> None:
+    `funded` are the accounts that have a balance. `paid` has (account, reference) for each deposit of a roster.
+    """
+
+    def __init__(
+        self,
+        fee_accounts: Iterable[str | None],
+        keys: Iterable[KnownKey],
+        funded: Iterable[str],
+        paid: Iterable[tuple[str, str]] = (),
+    ) -> None:
         self._fee_accounts = {DEFAULT_FEE_ACCOUNT, *fee_accounts}
         self._funded = set(funded)
         self._given: dict[str, list[tuple[KnownKey, Marks]]] = defaultdict(list)
@@ -94,13 +103,12 @@ class Owners:
                     self._given[account].append((key, marks))
                 elif key.may_trade and not key.is_revoked:
                     self._others[account] = key
+        self.imported = {*self._given, *(account for account, _ in paid)}
+        """The accounts that earlier rosters have imported."""
 
-    def imported(self, paid: Iterable[tuple[str, str]]) -> set[str]:
-        """Returns the accounts that earlier rosters have imported.
-
-        `paid` has an (account, reference) pair for each deposit that a roster has made.
-        """
-        return {account for account, keys in self._given.items() if keys} | {account for account, _ in paid}
+    def lost_key(self, account: str) -> bool:
+        """Whether a roster gave the account a key, and that was revoked: to replace a card, or to hand it over."""
+        return bool(self._given[account]) and not self.has_key(account)
 
     def is_new(self, account: str) -> bool:
         return not (self._given[account] or account in self._funded)

@@ -41,7 +41,7 @@ def test_an_import_adds_only_what_is_missing(url, tmp_path, monkeypatch):
         return result.stderr if code else json.loads(result.stdout)
 
     def imported(*more, **how):
-        found = run("account", "import", roster, "--deposit", "1000USD", *more, **how)
+        found = run("account", "import", roster, "--deposit", "1000USD", "--names", *more, **how)
         return found if how.get("code") else (found["new_keys"], found["new_deposits"])
 
     def keys():
@@ -159,7 +159,7 @@ def test_an_import_with_pseudonyms_does_not_send_real_names_to_the_exchange(url,
         one["account"] for one in json.loads(run("balances", key=re.findall(r'key=([\w-]+)"', cards)[0]).stdout)
     ] == [jose]
     assert (imported()["new_keys"], sheet.read_text(encoding="utf-8")) == (0, cards)
-    assert "add --pseudonyms" in run("account", "import", roster, code=2).stderr
+    assert json.loads(run("account", "import", roster).stdout)["new_keys"] == 0
     assert names() == ({one["account"]: one["name"] for one in people}, "")
     assert ",'=Li," in run("ranking", "--in", "USD", "--roster", roster, "-o", "csv").stdout
 
@@ -186,11 +186,36 @@ def test_an_import_with_pseudonyms_does_not_send_real_names_to_the_exchange(url,
     roster.write_text("name,email,account\nJoseph,joseph@example.edu,jose\n", encoding="utf-8")
     assert "an earlier roster gave" in run("account", "import", roster, "--pseudonyms", code=2).stderr
     roster.write_text("name\nNamed\n", encoding="utf-8")
-    run("account", "import", roster)
-    assert "leave out --pseudonyms" in run("account", "import", roster, "--pseudonyms", code=2).stderr
+    assert (
+        "Named" not in json.loads(run("account", "import", roster, "--dry-run").stdout)["people"][0]["account"].title()
+    )
+    run("account", "import", roster, "--names")
+    assert "stays, and is no pseudonym" in run("account", "import", roster).stderr
     roster.write_text("name,Pupil\nnick,Kim\n", encoding="utf-8")
     (kim,) = imported("--column", "name=Pupil")["people"]
     assert imported("--column", "name=Pupil")["new_deposits"] == 0
     for more in ((), ("--pseudonyms",)):
         assert f"made the account {kim['account']}" in run("account", "import", roster, *more, code=2).stderr
     assert ",Kim," in run("ranking", "--in", "USD", "--roster", roster, "--column", "name=Pupil", "-o", "csv").stdout
+
+
+@pytest.mark.system
+def test_the_options_that_a_refusal_names_let_the_import_go_on(url, tmp_path):
+    roster = tmp_path / "people.csv"
+
+    def run(*arguments, code=0):
+        environment = {"RAFTBOOK_URL": url, "RAFTBOOK_API_KEY": format_key(OPERATOR)}
+        result = CliRunner().invoke(app, [*map(str, arguments)], env=environment)
+        assert result.exit_code == code, result.output
+        return result
+
+    run("asset", "add", "USD", "--decimals", "2")
+    roster.write_text("name\nŁukasz\nŁukasz\n", encoding="cp1250")
+    assert "--encoding" in run("account", "import", roster, code=2).stderr
+    assert "--namesakes" in run("account", "import", roster, "--encoding", "cp1250", code=2).stderr
+    run("account", "import", roster, "--encoding", "cp1250", "--namesakes", "--deposit", "5USD")
+    assert ",Łukasz," in run("ranking", "--in", "USD", "--roster", roster, "--encoding", "cp1250", "-o", "csv").stdout
+    run("deposit", "5", "USD", "--account", "busy")
+    roster.write_text("name,account\nBea,busy\n", encoding="utf-8")
+    assert "--used-accounts" in run("account", "import", roster, code=2).stderr
+    run("account", "import", roster, "--used-accounts")

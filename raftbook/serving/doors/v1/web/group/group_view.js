@@ -15,9 +15,10 @@ import { inWords, sentence } from "../basics/reasons.js";
 const KEY_WORDS = { new: "new", exists: "exists", foreign: "made with another admin key" };
 const LOOPBACK = /^(localhost|127\.[\d.]+|\[::1\])$/;
 const PSEUDONYM = /^trader-[0-9a-f]{10}$/;
+const NAMINGS = { "": "Pseudonyms, or a column account", pseudonyms: "Only pseudonyms", names: "Names, stored for ever" };
 const NAMES = {
   hidden: "the accounts are pseudonyms, and the exchange stores no name; keep the roster and your admin key, which show whose they are",
-  stored: "these accounts are made from the names, which the exchange stores for ever",
+  stored: "some accounts are no pseudonyms; the exchange stores them for ever, and a ranking shows them",
 };
 /** After these refusals, the reference of a deposit is used up, and every import has the same reference. */
 const FINAL_REASONS = new Set(["duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range"]);
@@ -28,9 +29,15 @@ export function groupView(venue, credentials) {
   const deposits = element("input", { name: "deposits", placeholder: "1000USD 10ACME", spellcheck: "false", autocapitalize: "off" });
   const columns = element("input", { name: "columns", placeholder: "name=Pupil; email=Contact", spellcheck: "false", autocapitalize: "off" });
   const address = element("input", { name: "address", value: location.origin, spellcheck: "false", autocapitalize: "off" });
+  const encoding = element("input", { name: "encoding", placeholder: "cp1252", spellcheck: "false", autocapitalize: "off" });
+  const naming = element("select", { name: "naming" }, ...Object.entries(NAMINGS).map(([value, text]) => element("option", { value }, text)));
+  const namesakes = element("input", { type: "checkbox", name: "namesakes" });
+  const used = element("input", { type: "checkbox", name: "used_accounts" });
   /** @param {string} label @param {string} hint @param {HTMLElement} input */
   const entry = (label, hint, input) => element("label", { class: "entry" }, element("span", {}, label, element("small", {}, hint)), input);
   const form = element("div", { class: "roster" }, entry("Roster", "CSV or a workbook", file), entry("Columns", "optional", columns), entry("For everybody", "optional", deposits), entry("Address of the trading page", "for the links", address));
+  form.append(entry("Accounts", "for new people", naming), entry("Encoding", "if not Unicode", encoding));
+  form.append(element("label", { class: "check" }, namesakes, "Namesakes are different people"), element("label", { class: "check" }, used, "Accounts in use may be given out"));
   const report = element("p", { class: "roster-report", role: "status" });
   /** @type {Table<Member>} */
   const table = new Table({
@@ -41,7 +48,7 @@ export function groupView(venue, credentials) {
       { title: "Key", cell: ({ key }) => (key === undefined ? "none" : KEY_WORDS[key.state]) },
     ],
     key: ({ account }) => account,
-    empty: "Choose a list with a column such as name or email. With an admin key, a new group gets pseudonyms. Without one, or if the group was imported by name before, the exchange stores the names for ever.",
+    empty: "Choose a list with a column such as name or email. Pseudonyms need an admin key.",
   });
   const cards = element("div", { class: "cards" });
   const cardsPanel = panel("Cards", [button("Print", () => print(), "primary")], cards);
@@ -72,7 +79,8 @@ export function groupView(venue, credentials) {
     clear();
     try {
       const page = pageOf(address.value);
-      const { people, notes, doubt } = await plan(venue, credentials.key, file.files?.[0], deposits.value, columns.value);
+      const choices = { encoding: encoding.value.trim(), naming: naming.value, namesakes: namesakes.checked, used_accounts: used.checked };
+      const { people, notes, doubt } = await plan(venue, credentials.key, file.files?.[0], deposits.value, columns.value, choices);
       // The order of a roster is often that of the names, and the log would show it.
       const work = [...people].sort((one, other) => (one.account < other.account ? -1 : 1)).flatMap(workFor);
       const isForReal = wantsImport && (doubt === null || doubt === readDoubt);
@@ -92,6 +100,9 @@ export function groupView(venue, credentials) {
     isBusy = form.inert = false;
   };
   form.addEventListener("input", clear);
+  file.addEventListener("input", () => {
+    namesakes.checked = used.checked = false; // They were meant for the last file.
+  });
   clear();
   const tools = [element("a", { href: "/ranking" }, "Ranking"), button("Check", () => run(false)), button("Import", () => run(true), "primary")];
   return { panels: [panel("Group", tools, form, report, table.node), cardsPanel], refresh: () => {} };
@@ -112,19 +123,19 @@ function pageOf(text) {
  * @param {File | undefined} file
  * @param {string} deposits
  * @param {string} columns
+ * @param {import("./roster.js").Choices} choices
  * @returns {Promise<{people: Member[], notes: string[], doubt: string | null}>}
  */
-async function plan(venue, admin, file, deposits, columns) {
-  const { people, notes, isHidden, listed } = await readRoster(venue.api, admin, file, deposits, columns);
+async function plan(venue, admin, file, deposits, columns, choices) {
+  const { people, notes, isHidden, listed } = await readRoster(venue.api, admin, file, deposits, columns, choices);
   const keys = admin === null ? null : await keysOf(people, admin, listed);
   const members = people.map((person) => ({ ...person, key: keys?.get(person.account) }));
-  return { people: members, notes: [isHidden ? NAMES.hidden : NAMES.stored, ...notes], doubt: keys && doubtOf(members, keys, isHidden) };
+  return { people: members, notes: [isHidden ? NAMES.hidden : NAMES.stored, ...notes], doubt: keys && doubtOf(members, keys) };
 }
 
-/** @param {Member[]} people @param {Map<string, import("./keys.js").GroupKey>} keys Of all rosters. @param {boolean} isHidden */
-function doubtOf(people, keys, isHidden) {
+/** @param {Member[]} people @param {Map<string, import("./keys.js").GroupKey>} keys Of all rosters. */
+function doubtOf(people, keys) {
   const newCount = people.filter(({ key }) => key?.state === "new").length;
-  if (!isHidden && newCount > 0) return "some of these people were imported by name before, so the new ones get no pseudonyms either, unless they have a roster of their own";
   const hasForeign = [...keys].some(([account, { state }]) => state === "foreign" && PSEUDONYM.test(account));
   return hasForeign && newCount === people.length ? "another admin key has given pseudonyms here; if these are the same people, use that key, since yours gives them second accounts and deposits" : null;
 }

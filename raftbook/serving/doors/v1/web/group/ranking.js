@@ -61,7 +61,9 @@ async function ranking() {
 async function showNames() {
   const { key } = credentials;
   if (key !== null && key.role !== "admin") throw new Error("enter the admin key of the import under Key first; the names stay when you change back to this key");
-  const { people } = await readRoster(api, key, byId("names-file").files?.[0], "", byId("names-columns").value);
+  // Nothing is imported here, so the checks that protect an import do not apply.
+  const choices = { encoding: byId("names-encoding").value.trim(), naming: key === null ? "names" : "pseudonyms", namesakes: true, used_accounts: true };
+  const { people } = await readRoster(api, key, byId("names-file").files?.[0], "", byId("names-columns").value, choices);
   const [found, now] = [new Map(people.map(({ account, name }) => [account, name])), await ranking()];
   if (!now.accounts.some(({ account }) => found.has(account))) throw new Error("nobody of this roster is in the ranking; use the same file, columns and admin key as for the import");
   names = found;
