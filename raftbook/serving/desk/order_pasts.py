@@ -12,7 +12,7 @@ from raftbook.errors import NotReadyError
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.orders import entered_terms, is_forgotten
-from raftbook.queries.venue import assets_of, fee_accounts_of
+from raftbook.queries.venue import fee_accounts_of
 from raftbook.records.history.items import (
     PREVENTED,
     PreventedMatch,
@@ -163,9 +163,7 @@ async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[C
 def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
     """Returns an account's current holdings, from which the history computes earlier balances."""
     state = reads.state
-    return Holdings(
-        state.index, balances_of(state, account, asset), account in fee_accounts_of(state), assets_of(state)
-    )
+    return Holdings(state.index, balances_of(state, account, asset), account in fee_accounts_of(state), {})
 
 
 async def last_change(reads: Reads, account: str) -> int:

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from raftbook.market_data.candles import HOUR_NS
-from raftbook.records.history import sections
+from raftbook.records.history import ledger, sections
 from raftbook.records.history.extent import Span
 from raftbook.records.history.ledger import Holdings
 from raftbook.records.history.money.sums import came_in_by_account, fees_in
@@ -180,8 +180,20 @@ def products(path, count: int, asked: list[str]) -> Store:
     return Store(path, is_durable=False, terms=TermsCache(cache._ask_node))
 
 
+@pytest.mark.parametrize("asset", [None, "USD"])
+def test_a_ledger_with_few_blocks_in_a_section_loads_only_the_terms_that_it_reads(tmp_path, monkeypatch, asset):
+    monkeypatch.setattr(ledger, "terms_in", lambda *_: pytest.fail("it loads the terms of a whole section"))
+    count, asked = 9 * 2 * sections.BLOCKS_PER_SECTION + 5, []
+    with closing(products(tmp_path / "a", count, asked)) as store:
+        question = FindLedger("a", asset, Holdings(count, [], False, {}), Find("transfers", 3))
+        assert answered(store, question).lines[0].symbol == "P1"
+    assert len(asked) < count / 2
+
+
 @pytest.mark.wide
-def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_many_instruments(tmp_path):
+def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_many_instruments(tmp_path, monkeypatch):
+    monkeypatch.setattr(ledger, "_FEW_BLOCKS", 0)  # The sections of this test have only a few blocks.
+
     def work(count: int) -> tuple[int, int, int]:
         asked, sizes, instructions = [], [], []
         with closing(products(tmp_path / str(count), count, asked)) as store:

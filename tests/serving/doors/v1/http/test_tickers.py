@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftbook.serving.server.formats import slices
 from tests.support.sample_orders import order, sell
 
 OMEGA = {"symbol": "OMEGA", "price_decimals": 1, "quantity_decimals": 2, "tick_size": "0.1", "lot_size": "0.01"}
@@ -35,6 +36,23 @@ async def test_a_ticker_shows_best_prices_last_price_and_resting_orders(http):
     assert recent | {"start": day["start"]} == day
     assert document["log_index"] > last.json()["log_index"]
     assert (document["orders_accepted"], document["trades_executed"]) == (5, 2)
+
+
+async def test_tickers_that_are_read_in_parts_are_whole_and_of_one_log_index(http, monkeypatch):
+    await http.post("/v1/instruments", json=OMEGA)
+    for symbol in "ACME", "OMEGA":
+        for side in order, sell:
+            await http.post("/v1/orders", json=side(symbol, price="100", quantity="1") | {"symbol": symbol})
+    pauses = []
+
+    async def trade_meanwhile(_):
+        pauses.append(await http.post("/v1/orders", json=order(f"o{len(pauses)}", price="99")))
+
+    monkeypatch.setattr(slices, "PART", 1)
+    monkeypatch.setattr(slices.Slices, "yield_now", trade_meanwhile)
+    tickers = (await http.get("/v1/tickers")).json()["tickers"]
+    assert tickers[0]["resting_orders"] == len(pauses) == 2
+    assert [ticker["day"]["trade_count"] for ticker in tickers] == [1, 1]
 
 
 async def test_a_rejected_order_counts_as_an_executed_submission_but_not_as_an_accepted_order(http):
