@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import sqlite3
 import time
 from types import SimpleNamespace
@@ -120,6 +121,14 @@ def test_entries_resent_by_a_restarted_node_are_stored_once(tmp_path, played, pe
     with history(tmp_path) as node:
         node.say(told_of(played, 0, 120))
         node.say(told_of(played, 80, played.index))
+        assert_same(node, peer)
+
+
+@pytest.mark.parametrize("folder", ["/{}", "{}/a?b#c%41 d"])
+def test_the_history_answers_whatever_its_folder_is_called(tmp_path, played, peer, folder):
+    os.makedirs(folder := folder.format(tmp_path), exist_ok=True)  # noqa: PTH103 (it keeps the slashes)
+    with history(folder) as node:
+        node.say(told_of(played, 0, played.index))
         assert_same(node, peer)
 
 
