@@ -198,7 +198,7 @@ def test_an_export_warns_if_any_page_came_from_an_incomplete_history(monkeypatch
 def test_an_export_that_fails_leaves_the_old_file_as_it_was(file_format, monkeypatch, tmp_path):
     file = tmp_path / "fills"
     file.write_text("the old one")
-    file.chmod(0o600)
+    file.chmod(0o640)
     fails = True
 
     async def pages(*_, **__):
@@ -214,7 +214,10 @@ def test_an_export_that_fails_leaves_the_old_file_as_it_was(file_format, monkeyp
     fails = False
     assert CliRunner().invoke(app, export).exit_code == 0
     assert b"the old one" not in file.read_bytes()
-    assert [(one, one.stat().st_mode & 0o777) for one in tmp_path.iterdir()] == [(file, 0o600)]
+    assert [(one, one.stat().st_mode & 0o777) for one in tmp_path.iterdir()] == [(file, 0o640)]
+    file.unlink()
+    assert CliRunner().invoke(app, export).exit_code == 0
+    assert file.stat().st_mode & 0o777 == 0o600
 
 
 def test_an_export_to_dev_stdout_appends_without_truncating_the_redirected_file(url, tmp_path):
