@@ -41,9 +41,11 @@ async def behind_haproxy(
     node_ids: Sequence[str] = ("n1", "n2", "n3"),
     changes: Sequence[tuple[str, str]] = (),
     port: int = 0,
+    feed_port: int = 0,
 ) -> AsyncIterator[int]:
     """The port of loopback on which it serves these nodes (HOST:PORT) over TLS, with the certificate `proxy`.
 
+    With `feed_port`, the fourth of `nodes` is an observer, which is served there.
     `ca_file` is that of the nodes, if they use TLS. The log is haproxy.log in `folder`.
     Start the nodes first. HAProxy uses a node until its first check fails, and then leaves it out for two seconds.
     """
@@ -54,6 +56,7 @@ async def behind_haproxy(
     text = re.sub(r"(?m)^ *(log|user|group) .*\n", "", (PROJECT_FOLDER / "deploy" / "haproxy.cfg").read_text())
     for shipped, ours in (
         (":::443 v4v6", f"127.0.0.1:{port}"),
+        (":::8443 v4v6", f"127.0.0.1:{feed_port}"),
         ("/etc/haproxy/exchange.pem", str(public)),
         ("/etc/haproxy/ca.pem", ca_file) if ca_file else (" ssl verify required ca-file /etc/haproxy/ca.pem", ""),
         *((f"10.0.0.{number}:8101", node) for number, node in enumerate(nodes, 1)),
@@ -62,10 +65,11 @@ async def behind_haproxy(
         assert shipped in text, f"the configuration has no {shipped}"
         text = text.replace(shipped, ours)
     settings.write_text(re.sub(r"\bn([123])\b", lambda found: node_ids[int(found[1]) - 1], text))
+    environment = {**os.environ, "OBSERVERS": "1" if feed_port else ""}
     with log.open("w") as output:
         # Linux shares the processors among sessions. Without its own, the checks time out on a busy machine.
         process = await asyncio.create_subprocess_exec(
-            program, "-db", "-n", "200", "-f", str(settings), stderr=output, start_new_session=True
+            program, "-db", "-n", "200", "-f", str(settings), stderr=output, env=environment, start_new_session=True
         )
 
     def listens() -> bool:
