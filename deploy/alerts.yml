@@ -88,12 +88,12 @@ groups:
           description: "Orders are executed, but this node cannot answer for fills, past orders and candles. `raftbook cluster status` says why."
 
       - alert: RaftbookHistoryFillsUp
-        expr: raftbook_history_used_ratio >= 0.8
+        expr: raftbook_needs{reason="history_filling"} > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "The history of node {{ $labels.instance }} is nearly full"
-          description: "When it is full, its oldest trades go. `raftbook cluster status` says when, and what helps. Delete this rule if you accept that."
+          description: "When it is full, its oldest trades go, or trading stops. `raftbook cluster status` says when, and what helps."
 
       - alert: RaftbookDiskFillsUp
         expr: predict_linear(raftbook_disk_free_bytes[6h], 24 * 3600) < 0 and raftbook_storage_full == 0

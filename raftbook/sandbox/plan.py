@@ -14,12 +14,12 @@ from msgspec.structs import replace
 from raftbook.basics.listening import free_ports
 from raftbook.cluster.config.binance_rules import Rules, SymbolRules
 from raftbook.cluster.config.cluster import (
+    TRIAL_HISTORY,
     BinanceConfig,
     ClusterConfig,
     Config,
     Durability,
     FixConfig,
-    HistoryConfig,
     LimitsConfig,
     NodeConfig,
 )
@@ -122,7 +122,7 @@ def plan_of(options: Options, folder: Path, markets: Markets | None = None) -> P
         deposits=() if markets is None else markets.deposits,
         account_limits=account_limits,
         limits=limits,
-        history=HistoryConfig(prefer_trading=True),
+        history=TRIAL_HISTORY,
         binance=BinanceConfig(enabled=True, strict=True, exchange_info=rules.to_text()),
         fix=replace(fix, enabled=True),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+import httpx
 import pytest
 
 from cli.display.errors import ExitCode
@@ -54,6 +55,21 @@ async def test_removing_the_node_that_may_hold_the_only_full_history_needs_a_fla
     assert service.state.exchange.nodes["n2"].removed_at is None
     assert (await remove("--accept-history-loss")).exit_code == 0
     assert service.state.exchange.nodes["n2"].removed_at is not None
+
+
+@pytest.mark.parametrize("leaving", ["n1", "n2"], ids=["the node itself", "at a node with a gap"])
+async def test_the_api_refuses_a_removal_that_may_lose_history_unless_that_is_accepted(leaving):
+    service = MemoryNode(make_config("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103"))
+    if leaving == "n2":
+        service.history.store.cut(0)
+        service.restore_from_itself()
+    async with serve(NodeApp(service)) as url, httpx.AsyncClient(base_url=url, trust_env=False) as http:
+        for query in "", "?accept_history_loss=false":
+            refused = await http.delete(f"/v1/cluster/nodes/{leaving}{query}")
+            assert (refused.status_code, "only copy" in refused.text) == (400, True)
+        assert "only copy" in (await http.post("/v1/commands", json=[{"op": "remove_node", "node_id": leaving}])).text
+        assert service.state.exchange.nodes[leaving].removed_at is None
+        assert (await http.delete(f"/v1/cluster/nodes/{leaving}?accept_history_loss=true")).status_code == 200
 
 
 async def test_through_a_proxy_verify_and_remove_node_say_they_need_direct_access(raftbook, monkeypatch):

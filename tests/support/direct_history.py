@@ -39,6 +39,10 @@ class DirectHistory(MemoryHistory):
     def __init__(self, _settings=None, state=None, _agreed_time=None, _jobs=None) -> None:
         super().__init__(state, _temporary_store)
 
+    @property
+    def has_gaps(self) -> bool:
+        return bool(self.store.extent.gaps)
+
     def start(self, _on_missing) -> None:
         pass
 

@@ -7,11 +7,13 @@ import fcntl
 import json
 import os
 import signal
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 from cli.display.errors import ExitCode
+from raftbook import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
 from tests.support.waiting import until
 from tests.system.clients import Clients
@@ -107,6 +109,28 @@ async def test_the_history_process_dies_when_its_node_is_killed(make_cluster):
         raise
     finally:
         os.close(history)
+
+
+async def test_the_api_removes_a_node_only_if_the_node_that_is_asked_has_the_whole_history(make_cluster):
+    cluster = make_cluster(limits=COMPACTING)
+    await cluster.start_and_elect()
+    await trade_beyond_a_snapshot(cluster)
+    await cluster.terminate()
+    for node_id in "n2", "n3":
+        cluster.wipe_history(node_id)
+    cluster.start("n2", "n3")
+    await cluster.wait_for_leader_among("n2", "n3")
+    async with RaftbookClient(cluster.url("n2")) as client:
+
+        async def removes(node_id):
+            return (await client.submit({"op": "remove_node", "node_id": node_id}))["status"] == "accepted"
+
+        assert not await removes("n1")
+        assert (await client.get("/v1/history", {"wait_s": "30"}, wait_s=30)).document["gaps"]
+        assert not await removes("n1")
+        cluster.start("n1")
+        await until(partial(removes, "n3"), deadline_s=DEADLINE_S)
+        assert not (await client.get("/v1/history")).document["gaps"]
 
 
 async def test_removing_the_only_node_with_a_complete_history_is_refused(make_cluster):

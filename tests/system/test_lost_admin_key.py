@@ -1,4 +1,4 @@
-"""`raftbook node new-admin-key` with real nodes, and the warning for an operator who turns keys off instead."""
+"""`raftbook node new-admin-key` with real nodes, and the refusal for an operator who turns keys off instead."""
 
 from __future__ import annotations
 
@@ -42,7 +42,11 @@ async def test_a_new_admin_key_can_revoke_the_lost_key(make_cluster, node_count)
     await cluster.wait_for_rest()
 
 
-async def test_a_node_that_requires_no_keys_warns_if_it_trusts_a_proxy(make_cluster):
+async def test_a_node_behind_a_proxy_starts_without_keys_only_if_the_proxy_has_a_login(make_cluster):
     cluster = make_cluster(node_count=1, security=SecurityConfig(trusted_proxies=("127.0.0.1",)))
-    await cluster.start_and_elect()
+    cluster.start("n1")
+    assert await cluster.removed("n1") == 1
     assert "set require_keys = true" in cluster.log_path("n1").read_text()
+    assert not cluster.data_folder("n1").exists()
+    cluster = make_cluster(node_count=1, security=replace(cluster.config.security, proxy_has_login=True))
+    await cluster.start_and_elect()

@@ -314,3 +314,16 @@ def check_founding_admin(config: Config, node_id: str) -> None:
             "create keys; create one with `raftbook account create NAME --role admin --offline`, and add the "
             "table that it prints to the configuration of every node"
         )
+
+
+def check_proxy(security: SecurityConfig, danger: str, remedy: str) -> None:
+    """Raises ConfigError if a proxy without a login leads to a server. Call it if the server asks nobody who they are.
+
+    `danger` says what a visitor could do, and `remedy` names the setting that prevents it.
+    """
+    if security.is_open_to_proxy:
+        raise ConfigError(
+            f"[security] trusted_proxies or allowed_origins is set for a proxy, so everybody who reaches the proxy "
+            f"{danger}; set {remedy} = true. If the proxy has a login that lets only administrators in, set "
+            "proxy_has_login = true instead"
+        )

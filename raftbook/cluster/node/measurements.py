@@ -83,7 +83,7 @@ class Measurements:
             ("draining", "1 while the node is shutting down, or is removed.", status.draining),
             ("storage_full", "1 while the disk is too full to take new commands.", status.storage_full),
             ("history_failing", "1 while the history cannot run or write.", status.history_fault is not None),
-            ("history_used_ratio", "How full the history is. At 1, its oldest part goes.", figures.history_used_ratio),
+            ("history_used_ratio", "The used share of `max_bytes`. At 1, old trades go.", figures.history_used_ratio),
             ("connected_peers", "Peers to which the node has a connection.", len(status.connected_peers)),
             ("differing_peers", "Peers whose state differs at the same log index.", figures.differing_peers),
             ("term", "Raft's term.", status.term),

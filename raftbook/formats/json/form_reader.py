@@ -26,6 +26,7 @@ from raftbook.vocabulary.commands import (
     CreateKey,
     NewList,
     NewOrder,
+    RemoveNode,
     SetAccountLimits,
     SettleQuestion,
     Uncross,
@@ -130,8 +131,12 @@ def command_from_values(
         _complete(reader.command, values)
     # This equals `command(*values)`, but takes half the time.
     made: Command = _new_tuple(reader.command, values)
-    symbol = given[index] if index < len(given) else None
     valid_for_s = given[0]  # `valid_for_s` is the first field of every form.
+    if not reader.is_order and reader.command is RemoveNode:
+        # A node must check a removal that names no condition, too.
+        conditions = Conditions(valid_for_s, None, given[index])
+        return made if admit is None and valid_for_s is None else _admitted(made, conditions, admit)
+    symbol = given[index] if index < len(given) else None
     if valid_for_s is None and symbol is None:
         return made
     return _admitted(made, Conditions(valid_for_s, symbol), admit)
@@ -252,7 +257,7 @@ def _check_length(command: AddQuestion | SettleQuestion | CorrectQuestion, field
 
 
 def _admitted(command: Command, conditions: Conditions, admit: Admit | None) -> Command:
-    valid_for_s, symbol = conditions
+    valid_for_s, symbol, _ = conditions
     if valid_for_s is not None:
         if command.not_after is not None:
             raise InvalidCommandError(

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec import Struct
+
+NO_HISTORY_LIMIT: Final = 1 << 50
+"""The size limit in bytes of a history that has none. No disk reaches it."""
 
 
 class Span(NamedTuple):

@@ -79,10 +79,11 @@ class FindCameIn(Struct, frozen=True, array_like=True, tag="came_in"):
 
 
 class FindRoom(Struct, frozen=True, array_like=True, tag="room"):
-    """A query for the history's size relative to `max_bytes`, and its growth up to `time`."""
+    """A query for the history's size and room, and its growth up to `time`. The disk has `free_bytes` for it."""
 
     max_bytes: int
     time: int
+    free_bytes: int | None = None
 
 
 class FindCandles(Struct, frozen=True, array_like=True, tag="candles"):

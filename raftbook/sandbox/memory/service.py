@@ -153,6 +153,9 @@ class MemoryService:
     def feed(self) -> Feed:
         return self._feed_keeper.feed
 
+    def may_lose_history(self, _leaving: str, /) -> bool:
+        return False
+
     def listen_to_feed(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
         self._feed_keeper.listen(listener, is_interested)
 

@@ -204,3 +204,16 @@ def test_an_allowed_origin_that_is_not_a_canonical_browser_origin_is_refused(ori
 @pytest.mark.parametrize("origin", ["https://exchange.example:8443", "http://exchange.example:443", "https://[::1]:80"])
 def test_an_allowed_origin_may_have_a_port(origin: str):
     assert parse(document(f'[security]\nallowed_origins = ["{origin}"]\n')).security.allowed_origins == (origin,)
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_open"),
+    [
+        ('trusted_proxies = ["127.0.0.1"]', True),
+        ('allowed_origins = ["http://localhost", "https://game.example.edu"]', True),
+        ('allowed_origins = ["http://localhost:3000", "http://[::1]", "http://[::1]:3000"]', False),
+        ('trusted_proxies = ["127.0.0.1"]\nproxy_has_login = true', False),
+    ],
+)
+def test_a_proxy_or_a_public_origin_opens_a_node_unless_the_proxy_has_a_login(settings, is_open):
+    assert parse(document(f"[security]\n{settings}\n")).security.is_open_to_proxy == is_open

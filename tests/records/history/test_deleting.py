@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from raftbook.records.history.blocks import inflate
 from raftbook.records.history.conversion import ADDED_PAGES
-from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.extent import NO_HISTORY_LIMIT, Extent, Span
 from raftbook.records.history.questions import FindCandles, FindItems
 from raftbook.records.history.remains import Remains
 from raftbook.records.history.store import MOST_WRITE_AHEAD_BYTES
@@ -161,6 +161,7 @@ def test_disk_space_thresholds_are_exact_to_the_byte(limits, store, disk, is_eno
     assert limits().has_room(10) == is_enough
     size_bytes = store.file_bytes()
     assert limits(most_bytes=size_bytes + 10).fitting_bytes(store) == (None if is_enough else size_bytes + 9)
+    assert limits(most_bytes=NO_HISTORY_LIMIT).fitting_bytes(store) is None
     for most_bytes, removal_bytes in ((1 << 20, 1 << 18), (1 << 30, 2 << 20)):
         disk.free = removal_bytes + 9 + is_enough
         assert limits(most_bytes=most_bytes).is_nearly_out(10) != is_enough

@@ -24,7 +24,6 @@ ClusterReason = Literal[
     "disk_filling",
     "orders_refused",
     "connections_filling",
-    "keys_not_required",
     "certificate_expires",
     "history_fails",
     "history_gaps",

@@ -22,6 +22,8 @@ def find_room(reader: Reader, question: FindRoom) -> Steps[Room]:
     yield
     connection, size = reader.connection, size_of(reader.connection)
     room = database_share(question.max_bytes, has_large_blocks=reader.has_large_blocks)
+    if question.free_bytes is not None:
+        room = min(room, size + question.free_bytes)
     has_removed = reader.extent.removed_up_to > 0
     sql = "SELECT (SELECT min(number) FROM blocks), (SELECT max(number) FROM blocks)"
     first, last = connection.execute(sql).fetchone()

@@ -28,7 +28,7 @@ from raftbook.serving.desk.caller import Caller
 from raftbook.serving.desk.node_desk import NodeDesk
 from raftbook.serving.desk.request import random_client_order_id
 from raftbook.serving.doors.callers import caller_of, desk_of
-from raftbook.serving.doors.v1.reading.query import Query
+from raftbook.serving.doors.v1.reading.query import ACCEPT_HISTORY_LOSS, TRUE, Query
 from raftbook.serving.server.formats.bodies import read_body
 from raftbook.serving.server.formats.media_types import CBOR, body_media_type
 from raftbook.serving.server.formats.problems import malformed
@@ -138,7 +138,10 @@ async def has_no_fields(request: Request, max_body_bytes: int) -> bool:
 
 def _fields_outside(query: Query) -> dict[str, object]:
     """The fields of a command that are in its path and query."""
-    return {name: query[name] for name in query.given if name not in ("wait", "wait_s")}
+    fields = {name: query[name] for name in query.given if name not in ("wait", "wait_s")}
+    if (flag := ACCEPT_HISTORY_LOSS.name) in fields:
+        fields[flag] = fields[flag] in TRUE
+    return fields
 
 
 def _joined(body: bytes, outside: dict[str, object]) -> dict[str, object]:

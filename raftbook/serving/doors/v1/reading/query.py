@@ -141,6 +141,8 @@ VALID_FOR: Final = Parameter(
     "How many seconds the command may wait for execution, counted from when the node receives it.",
 )
 
+ACCEPT_HISTORY_LOSS: Final = flag_parameter("accept_history_loss", "Do it even if a part of the history is lost.")
+
 STAMP: Final = Parameter(
     "stamp",
     {"type": "string", "pattern": pattern_of(STAMP_PATTERN.pattern)},
