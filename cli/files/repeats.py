@@ -11,9 +11,7 @@ from typing import TYPE_CHECKING, Final
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError
 from raftbook.basics.line_numbers import lines_named
-from raftbook.client import paging
-from raftbook.client.arguments import ID_FIELDS, named_order_ids, path_of_order
-from raftbook.client.client import READ_WAIT_S
+from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.client.pipelining import retried
 from raftbook.errors import ProblemError
 from raftbook.formats.json import value_of_field
@@ -22,10 +20,10 @@ if TYPE_CHECKING:
     from cli.files.order_file import FileCommand
     from raftbook.client import RaftbookClient
     from raftbook.client.documents import ReadOptions
-    from raftbook.client.transport.answers import Answer
 
 _MOST_LOOKUPS: Final = 200
 """Up to this many orders are looked up one by one. For more, the accounts' orders are listed."""
+_PAGE_ORDERS: Final = 5_000
 _FRESH: Final[ReadOptions] = {"consistency": "linearizable"}
 
 
@@ -68,23 +66,23 @@ async def _known_orders(
     client: RaftbookClient, wanted: dict[str, dict[str, int]], retry_s: float
 ) -> AsyncIterator[tuple[str, str]]:
     """Yields the (account, client order id) of the `wanted` orders that the exchange knows, and perhaps of others."""
-
-    async def ask(path: str, read: ReadOptions, **parameters: str) -> Answer:
-        fields = {name: str(value) for name, value in read.items()}
-        return await retried(partial(client.get, path, fields | parameters, wait_s=READ_WAIT_S), retry_s)
-
     is_few = sum(map(len, wanted.values())) <= _MOST_LOOKUPS
     for account, names in wanted.items():
         with _ignoring("forbidden"):  # Such a key cannot enter this account's orders either.
             if is_few:
                 for one in names:
                     with _ignoring("unknown_order"):
-                        await ask(path_of_order(account, one), _FRESH)
+                        await retried(partial(client.order, account=account, client_order_id=one, **_FRESH), retry_s)
                         yield account, one
             else:
-                async for page in paging.pages(partial(ask, "/v1/orders", account=account, status="all"), _FRESH):
+                read = partial(client.orders, account=account, status="all", limit=_PAGE_ORDERS, **_FRESH)
+                cursor = None
+                while True:
+                    page = await retried(partial(read, cursor=cursor), retry_s)
                     for order in page:
                         yield account, order["client_order_id"]
+                    if (cursor := page.next_cursor) is None:
+                        break
 
 
 @contextmanager

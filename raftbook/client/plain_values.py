@@ -61,10 +61,6 @@ def _plain_field(name: str, given: object) -> object:
     return value
 
 
-class RowWithAccount(dict[str, object]):
-    """A row of a data frame that has an account column. If its cell is empty, the client fills in no account."""
-
-
 def is_frame(value: object) -> bool:
     return _is_of("pandas", "DataFrame", value)
 

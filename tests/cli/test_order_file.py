@@ -14,7 +14,7 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.display.errors import WrongUsageError
-from cli.files import bulk_submission
+from cli.files import bulk_submission, repeats
 from cli.files.bulk_submission import BulkSubmission, LostAnswers
 from cli.files.order_file import OrderFile
 from cli.main import app
@@ -161,7 +161,10 @@ class TestSending:
         assert f"{file}, line 2: quantity:" in result.stderr
 
     @pytest.mark.parametrize("count", [3, 300], ids=["looked up", "listed"])
-    def test_a_file_with_an_order_that_was_entered_before_needs_a_new_batch_or_resume(self, tmp_path, count):
+    def test_a_file_with_an_order_that_was_entered_before_needs_a_new_batch_or_resume(
+        self, tmp_path, count, monkeypatch
+    ):
+        monkeypatch.setattr(repeats, "_PAGE_ORDERS", 100)
         file = tmp_path / "orders.jsonl"
         with served_node() as url, connect(url) as node:
 
