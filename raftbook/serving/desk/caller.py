@@ -95,9 +95,13 @@ class Caller:
     def count_request(self) -> None:
         """Counts one request of a connection against the rate limits, and checks that the key is still valid."""
         self.note_requests(1)
+        self.check_current()
+        self.take_request()
+
+    def take_request(self) -> None:
+        """Takes one request from the rate limits. It must have been noted, and the key checked."""
         self.rules.of_addresses.take(self.address)
         if self.record is not None:
-            self.check_current()
             self.rules.of_keys.take(self.record.key_id)
 
     def count_more(self, count: int) -> None:

@@ -30,6 +30,7 @@ from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
+from raftbook.vocabulary.stamp_bytes import encode_stamp
 from raftbook.vocabulary.stamps import Stamp
 
 PART: Final = 1_000
@@ -279,10 +280,21 @@ class Reception:
         if all(request.stamp is None for request in requests):
             return []
         now = self._stamping.now()
-        return [
-            b"" if one.stamp is None else self._stamping.logged(one.caller or self._caller, one.stamp, now)
-            for one in requests
-        ]
+        stamps: list[bytes] = []
+        last_caller: Caller | None = None
+        last_sender = last_until = logged = 0
+        for request in requests:
+            if request.stamp is None:
+                stamps.append(b"")
+                continue
+            caller = request.caller or self._caller
+            sender, number, after, until = request.stamp
+            # The stamps of a batch mostly differ only in their numbers, which need no check.
+            if caller is not last_caller or sender != last_sender or until != last_until:
+                logged = self._stamping.admit(caller, sender, until, now)
+                last_caller, last_sender, last_until = caller, sender, until
+            stamps.append(encode_stamp(logged, number, after, until))
+        return stamps
 
     def _stop_waiting(self, entered: _Entered, sequence: int) -> DeskRequest | None:
         """Removes a request so that it can be answered. Returns None if it has been answered before."""

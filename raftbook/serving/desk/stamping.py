@@ -109,7 +109,7 @@ class Stamping:
         self._review_at = 0
 
     def now(self) -> int:
-        """Returns the current log time, to pass to `logged`. Once a minute, it also forgets expired senders.
+        """Returns the current log time, to pass to `admit`. Once a minute, it also forgets expired senders.
 
         Raises a 409 problem if the node accepts no stamps.
         """
@@ -131,14 +131,6 @@ class Stamping:
         row = self._service.state.exchange.senders.rows.get(sender.logged)
         return max(minute_of(sender.until), 0 if row is None else int(row.until)) + 1 >= minute_of(now)
 
-    def logged(self, caller: Caller, stamp: Stamp, now: int) -> bytes:
-        """Checks a client's stamp, and returns it encoded for the log.
-
-        Raises a 409 problem if its `until` is out of range, or if there are too many senders.
-        """
-        sender, number, after, until = stamp
-        return encode_stamp(self._admit(caller, sender, until, now), number, after, until)
-
     def logged_batch(self, caller: Caller, stamp: Stamp, count: int) -> list[bytes]:
         """Checks the stamp of a batch, and returns an encoded stamp for each of its `count` commands.
 
@@ -147,10 +139,14 @@ class Stamping:
         sender, first, after, until = stamp
         if first + count - 1 > MAX_NUMBER:
             malformed("stamp", f"the last command would have a number above {MAX_NUMBER}; use a new sender")
-        logged = self._admit(caller, sender, until, self.now())
+        logged = self.admit(caller, sender, until, self.now())
         return [encode_stamp(logged, first + at, first + at - 1 if at else after, until) for at in range(count)]
 
-    def _admit(self, caller: Caller, sender: int, until: int, now: int) -> int:
+    def admit(self, caller: Caller, sender: int, until: int, now: int) -> int:
+        """Checks a client's stamp, and returns its sender's id in the log.
+
+        Raises a 409 problem if `until` is out of range, or if there are too many senders.
+        """
         if not now <= until <= now + MAX_AHEAD_S * 1_000_000_000:
             raise stamp_refused(f"until must lie within the {MAX_AHEAD_S} s after the log time, which is {now} ns")
         known = self._senders.get((caller.key_id, sender))

@@ -8,6 +8,8 @@ from raftbook.engine.state.senders import SenderRow
 from raftbook.errors import ProblemError
 from raftbook.serving.desk import stamping
 from raftbook.serving.desk.caller import Caller, Rules
+from raftbook.serving.desk.reception import Reception
+from raftbook.serving.desk.request import DeskRequest
 from raftbook.serving.desk.stamping import MAX_AHEAD_S, MAX_DETAIL_BYTES, Stamping, door_refusal, with_refusals
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import Tick
@@ -43,8 +45,8 @@ class Node:
     def name_of(self, sender, until=None, caller=ANYONE):
         """The sender's name in the log, or the text of the refusal."""
         try:
-            stamp = Stamp(sender, 1, 0, self.log_time_now if until is None else until)
-            return decode_stamped(self.stamping.logged(caller, stamp, self.stamping.now())).stamp.sender
+            until = self.log_time_now if until is None else until
+            return self.stamping.admit(caller, sender, until, self.stamping.now())
         except ProblemError as problem:
             return problem.detail.partition(";")[0]
 
@@ -67,6 +69,18 @@ def test_a_stamp_must_expire_between_now_and_the_maximum_time_ahead(node):
     assert node.name_of(1, 4).startswith("until must lie within")
     node.takes_stamps = False
     assert "raftbook cluster upgrade" in node.name_of(1)
+
+
+def test_the_stamps_of_a_connection_are_checked_again_only_when_caller_sender_or_expiry_change(node, monkeypatch):
+    admit, admitted, keyed = node.stamping.admit, [], signed_in("alice")
+    monkeypatch.setattr(node.stamping, "admit", lambda *given: admitted.append(given) or admit(*given))
+    given = [(ANYONE, 7, 0), (ANYONE, 7, 0), (ANYONE, 8, 0), (keyed, 8, 0), (keyed, 8, MINUTE), (keyed, 8, MINUTE)]
+    requests = [DeskRequest(None, 0.0, b"", Stamp(name, 1, 0, until)) for _, name, until in given]
+    for request, (caller, _, _) in zip(requests, given, strict=True):
+        request.caller = caller
+    stamps = Reception(node, node.stamping, ANYONE, print)._stamps(requests)
+    assert len(admitted) == 4
+    assert stamps == [encode_stamp(admit(caller, name, until, 0), 1, 0, until) for caller, name, until in given]
 
 
 def test_a_batch_may_end_at_the_highest_stamp_number_but_not_exceed_it(node):
