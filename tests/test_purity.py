@@ -29,7 +29,7 @@ PURE_LIBRARIES = {
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),
     *("inspect.signature", "operator", "re", "struct", "types", "typing", "unicodedata", "urllib.parse", "xml", "zlib"),
     *("cbor2", "chardet", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
-    *("httpx.InvalidURL", "httpx.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
+    *("httpx2.InvalidURL", "httpx2.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
     *("contextlib.contextmanager", "typing_extensions", "websockets.frames"),
     *("email.utils.parsedate_to_datetime", "numbers", "uuid.UUID"),
     *("python_calamine", "xlrd", "zipfile"),  # Only on bytes in memory.

@@ -4,7 +4,7 @@ import json
 import time
 from contextlib import ExitStack
 
-import httpx
+import httpx2
 from websockets.sync.client import connect
 
 SYMBOL = "BTCUSDT"
@@ -17,7 +17,7 @@ class RefusedError(Exception):
 class NaiveBot:
     def __init__(self, url):
         self.url = url
-        self.http = httpx.Client(base_url=f"{url}/api/v3/", trust_env=False)
+        self.http = httpx2.Client(base_url=f"{url}/api/v3/", trust_env=False)
         self.connections = ExitStack()
         self.stream = None
         self.update_id = 0

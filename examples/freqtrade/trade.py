@@ -13,7 +13,7 @@ import tempfile
 import time
 from pathlib import Path
 
-import httpx
+import httpx2
 
 import raftbook
 
@@ -25,7 +25,7 @@ NO_SIGNAL = 75
 
 with tempfile.TemporaryDirectory() as folder, raftbook.connect(URL) as client:
     # The sandbox has traded nothing since its start, so its last trade is in the candle after the signal.
-    candle = httpx.get(f"{URL}/api/v3/trades?symbol=BTCUSDT&limit=1").json()[0]["time"] // 1000 // CANDLE_S
+    candle = httpx2.get(f"{URL}/api/v3/trades?symbol=BTCUSDT&limit=1").json()[0]["time"] // 1000 // CANDLE_S
     subprocess.run(["freqtrade", "create-userdir", "--userdir=user_data"], cwd=folder, check=True)
     bot = subprocess.Popen(COMMAND, cwd=folder)
 
@@ -40,7 +40,7 @@ with tempfile.TemporaryDirectory() as folder, raftbook.connect(URL) as client:
             if time.time() // CANDLE_S != candle:
                 print("The next candle began before freqtrade saw the signal. Run it again.", file=sys.stderr)
                 sys.exit(NO_SIGNAL)
-        httpx.post(f"{URL}/sandbox/price", json={"symbol": "BTCUSDT", "price": "63000"}).raise_for_status()
+        httpx2.post(f"{URL}/sandbox/price", json={"symbol": "BTCUSDT", "price": "63000"}).raise_for_status()
         while not has_traded("sell"):
             pass
     finally:

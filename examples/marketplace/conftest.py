@@ -4,7 +4,7 @@ import threading
 from pathlib import Path
 from types import SimpleNamespace
 
-import httpx
+import httpx2
 import pytest
 import uvicorn
 
@@ -34,7 +34,7 @@ def start_worker(raftbook_sandbox, tmp_path, monkeypatch):
         server = uvicorn.Server(uvicorn.Config(load, factory=True, log_config=None, timeout_graceful_shutdown=1))
         thread = threading.Thread(target=server.run, args=[[listener]])
         thread.start()
-        worker.http = httpx.Client(base_url=f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=60)
+        worker.http = httpx2.Client(base_url=f"http://127.0.0.1:{listener.getsockname()[1]}", timeout=60)
         started.append((server, thread, worker.http))
         worker.http.get("/items").raise_for_status()
         return worker

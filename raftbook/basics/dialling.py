@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 
 from aiohappyeyeballs import AddrInfoType, start_connection
 
-from raftbook.basics.threads import fulfil, start_real_thread, unpatched
+from raftbook.basics.threads import fulfil, has_greenlets, start_real_thread, unpatched
 
 LOOKUP_TIMEOUT_S: Final = 30.0
 """The time limit of a DNS lookup. By default, the system tries up to three name servers twice, for 5 s each."""
@@ -58,7 +58,7 @@ class Dialler:
         try:
             async with self._time_limit(timeout_s + HEAD_START_S * (len(addresses) - 1)):
                 # gevent may have replaced the class of sockets since the import. anyio takes only the new one.
-                kind = _Socket if issubclass(_Socket, socket.socket) else socket.socket
+                kind = socket.socket if has_greenlets() else _Socket
                 return await start_connection(
                     addresses, happy_eyeballs_delay=HEAD_START_S, socket_factory=lambda one: kind(*one[:3])
                 )

@@ -6,9 +6,11 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import Future
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
 
 _T = TypeVar("_T")
 

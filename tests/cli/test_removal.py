@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-import httpx
+import httpx2
 import pytest
 
 from cli.display.errors import ExitCode
@@ -63,7 +63,7 @@ async def test_the_api_refuses_a_removal_that_may_lose_history_unless_that_is_ac
     if leaving == "n2":
         service.history.store.cut(0)
         service.restore_from_itself()
-    async with serve(NodeApp(service)) as url, httpx.AsyncClient(base_url=url, trust_env=False) as http:
+    async with serve(NodeApp(service)) as url, httpx2.AsyncClient(base_url=url, trust_env=False) as http:
         for query in "", "?accept_history_loss=false":
             refused = await http.delete(f"/v1/cluster/nodes/{leaving}{query}")
             assert (refused.status_code, "only copy" in refused.text) == (400, True)

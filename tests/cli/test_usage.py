@@ -115,7 +115,7 @@ class TestImports:
 
     @pytest.mark.parametrize("arguments", [("--help",), ("submit", "--help"), ("orders", "--help"), ("--version",)])
     def test_help_imports_no_networking_or_other_heavy_modules(self, arguments):
-        heavy = {"asyncio", "httpx", "raftbook.client", *HEAVY_MODULES}
+        heavy = {"asyncio", "httpx2", "raftbook.client", *HEAVY_MODULES}
         assert heavy & {*self.loaded_by(*arguments)} == set()
 
     @pytest.mark.parametrize(("call", "is_searched"), [("app()", False), ("app(['--version'])", True)])

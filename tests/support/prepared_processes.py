@@ -58,7 +58,7 @@ _IMPORTED = [
         "cli.display.errors",
     ),
     *("raftbook.serving.process.node", "raftbook.client.client", "raftbook.client.verification", "uvloop"),
-    *("anyio._backends._asyncio", "httpcore", "websockets.asyncio.client", __name__),
+    *("anyio._backends._asyncio", "httpcore2", "websockets.asyncio.client", __name__),
 ]
 _FIRST_DESCRIPTOR = 3
 """After the standard ones."""

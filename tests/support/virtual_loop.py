@@ -2,7 +2,7 @@
 
 When nothing is left to do, its clock jumps to the next timer. So waiting costs nothing, and no timeout fires because
 the machine is slow. That needs connections on which nothing is under way: each is a pair of local sockets, where bytes
-can be read as soon as they are written. The real protocols of the server, httpx and websockets run on top, with real
+can be read as soon as they are written. The real protocols of the server, httpx2 and websockets run on top, with real
 back pressure. Threads and processes do not follow this time, so a test that has any needs the marker `real_loop`.
 """
 

@@ -8,7 +8,7 @@ failures.py             PURE: whether an error leaves a request in doubt
 outcomes.py             PURE: the reports and the unknown outcomes for which `watch` waits
 backoff.py              the pause of a loop that repeats a failed request
 health.py               tells a failed node from a venue that pauses
-dialled_http.py         connects httpx through our dialler
+dialled_http.py         connects httpx2 through our dialler
 proxy.py                connects through a company's proxy
 binary.py               PURE: orders and their answers in binary
 ids.py                  random ids of orders

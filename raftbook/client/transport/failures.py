@@ -13,7 +13,7 @@ What the libraries raise at each step, and what the client makes of it:
     frames, closing      ConnectionClosed, whatever its cause                      StreamEndedError
     JSON, CBOR           DecodeError; UnicodeDecodeError; RecursionError           `unexpected_answer`
 
-httpcore and httpx wrap only the errors of anyio and h11, timeouts, and an SSLError in the handshake.
+dialled_http.py turns the errors of anyio and of sockets into those of httpx2.
 """
 
 from __future__ import annotations

@@ -168,6 +168,10 @@ class MemoryService:
         return ()
 
     @property
+    def unconfirmed_s(self) -> float:
+        return 0.0
+
+    @property
     def stood_still_s(self) -> float:
         return 0.0
 

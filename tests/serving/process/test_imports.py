@@ -28,7 +28,7 @@ import rich.console
 def test_a_sandbox_does_not_import_rich_or_pygments():
     code = "import sys, raftbook.sandbox.__main__; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
-    assert {"httpx", "pygments", "rich"} & set(loaded.stdout.split()) == {"httpx"}
+    assert {"httpx2", "pygments", "rich"} & set(loaded.stdout.split()) == {"httpx2"}
 
 
 @pytest.mark.wide
@@ -38,7 +38,7 @@ def test_a_sandbox_does_not_import_rich_or_pygments():
         (CLIENT, ["raftbook.engine", "raftbook.cluster", "raftbook.serving"]),
         (HANDLE, ["raftbook.engine", "raftbook.cluster", "raftbook.serving"]),
         (INSTANCE, RAFT),
-        (NODE, ["cryptography.x509", "httpx", "rich", "raftbook.client", "raftbook.instance"]),
+        (NODE, ["cryptography.x509", "httpx2", "rich", "raftbook.client", "raftbook.instance"]),
     ],
     ids=["client", "handle", "instance", "node"],
 )

@@ -140,7 +140,7 @@ async def test_idle_connections_get_a_503_before_they_are_closed():
 
 
 def test_a_client_closes_an_idle_connection_before_the_node_does():
-    assert LimitsConfig().keep_alive_timeout_s > 2 * 5, "httpx keeps idle connections for 5 s"
+    assert LimitsConfig().keep_alive_timeout_s > 2 * 5, "httpx2 keeps idle connections for 5 s"
 
 
 async def test_a_subscriber_gets_a_shutdown_notice_and_its_outstanding_answers():

@@ -39,7 +39,7 @@ SETTLING_S: Final = 15.0
 AFTERWARDS: Final = "afterwards"
 LAST_STEPS: Final = tuple(Step(way, 2) for way in (*SENDING, *READING, "cancel_all"))
 HELD_BY_CALLS: Final = frozenset({"AsyncPoolRequest", "Session", "Feed", "Subscription", "Pipeline"})
-"""No object of these classes may be left when all calls have ended. The first is a place in the pool of httpcore."""
+"""No object of these classes may be left when all calls have ended. The first is a place in the pool of httpcore2."""
 
 
 class Job(msgspec.Struct):
