@@ -19,12 +19,11 @@ from raftbook.formats.json import value_of_field
 if TYPE_CHECKING:
     from cli.files.order_file import FileCommand
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import ReadOptions
 
 _MOST_LOOKUPS: Final = 200
-"""Up to this many orders are looked up one by one. For more, the accounts' orders are listed."""
+"""Up to this many orders are looked up one by one. For more, each account's orders are listed. For more
+accounts than this, one list has all orders that the key may read."""
 _PAGE_ORDERS: Final = 5_000
-_FRESH: Final[ReadOptions] = {"consistency": "linearizable"}
 
 
 def way_to_new_orders(have_made_ids: Collection[bool]) -> str:
@@ -66,29 +65,31 @@ async def _known_orders(
     client: RaftbookClient, wanted: dict[str, dict[str, int]], retry_s: float
 ) -> AsyncIterator[tuple[str, str]]:
     """Yields the (account, client order id) of the `wanted` orders that the exchange knows, and perhaps of others."""
-    is_few = sum(map(len, wanted.values())) <= _MOST_LOOKUPS
-    for account, names in wanted.items():
-        with _ignoring("forbidden"):  # Such a key cannot enter this account's orders either.
-            if is_few:
-                for one in names:
-                    with _ignoring("unknown_order"):
-                        await retried(partial(client.order, account=account, client_order_id=one, **_FRESH), retry_s)
-                        yield account, one
-            else:
-                read = partial(client.orders, account=account, status="all", limit=_PAGE_ORDERS, **_FRESH)
-                cursor = None
-                while True:
-                    page = await retried(partial(read, cursor=cursor), retry_s)
-                    for order in page:
-                        yield account, order["client_order_id"]
-                    if (cursor := page.next_cursor) is None:
-                        break
+    # One linearizable read brings the node up to date. Each further one would add an entry to the log.
+    await retried(partial(client.orders, limit=1, consistency="linearizable"), retry_s)
+    if sum(map(len, wanted.values())) <= _MOST_LOOKUPS:
+        for account, names in wanted.items():
+            for one in names:
+                # A key that may not read an account cannot enter its orders either.
+                with _ignoring("unknown_order", "forbidden"):
+                    await retried(partial(client.order, account=account, client_order_id=one), retry_s)
+                    yield account, one
+        return
+    for owner in wanted if len(wanted) <= _MOST_LOOKUPS else [None]:
+        read, cursor = partial(client.orders, account=owner, status="all", limit=_PAGE_ORDERS), None
+        with _ignoring("forbidden"):
+            while True:
+                page = await retried(partial(read, cursor=cursor), retry_s)
+                for order in page:
+                    yield order["account"], order["client_order_id"]
+                if (cursor := page.next_cursor) is None:
+                    break
 
 
 @contextmanager
-def _ignoring(code: str) -> Iterator[None]:
+def _ignoring(*codes: str) -> Iterator[None]:
     try:
         yield
     except ProblemError as problem:
-        if problem.code != code:
+        if problem.code not in codes:
             raise

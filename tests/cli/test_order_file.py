@@ -18,7 +18,7 @@ from cli.files import bulk_submission, repeats
 from cli.files.bulk_submission import BulkSubmission, LostAnswers
 from cli.files.order_file import OrderFile
 from cli.main import app
-from raftbook.client import connect
+from raftbook.client import RaftbookClient, connect
 from raftbook.formats.json import value_of_field
 from raftbook.formats.order_files import OrderFileReader
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
@@ -161,9 +161,7 @@ class TestSending:
         assert f"{file}, line 2: quantity:" in result.stderr
 
     @pytest.mark.parametrize("count", [3, 300], ids=["looked up", "listed"])
-    def test_a_file_with_an_order_that_was_entered_before_needs_a_new_batch_or_resume(
-        self, tmp_path, count, monkeypatch
-    ):
+    def test_a_file_with_an_order_that_was_entered_before_needs_an_option(self, tmp_path, count, monkeypatch):
         monkeypatch.setattr(repeats, "_PAGE_ORDERS", 100)
         file = tmp_path / "orders.jsonl"
         with served_node() as url, connect(url) as node:
@@ -183,6 +181,14 @@ class TestSending:
             assert send(later, "--batch", "tuesday")[:2] == (0, 2 * count)
             node.cancel_all("a")
             assert send(later, "--batch", "tuesday")[:2] == (2, 0), "orders that have ended count too"
+
+    def test_a_file_with_many_accounts_is_checked_with_one_list(self, tmp_path, monkeypatch):
+        file, asked, orders = tmp_path / "orders.jsonl", [], RaftbookClient.orders
+        file.write_text(text_of(*({**ORDER, "account": f"a{number}"} for number in range(300))))
+        monkeypatch.setattr(RaftbookClient, "orders", lambda client, **how: asked.append(how) or orders(client, **how))
+        with served_node() as url:
+            codes = [CliRunner().invoke(app, ["submit", "--file", str(file), "--url", url]).exit_code for _ in range(2)]
+        assert (codes, len(asked)) == ([0, 2], 4), "each run catches up, and reads one list"
 
     def test_a_repeat_that_is_found_only_while_sending_fails_the_run(self, tmp_path):
         file = tmp_path / "orders.jsonl"

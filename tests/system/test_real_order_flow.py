@@ -15,7 +15,7 @@ import pytest
 
 from raftbook.formats.json import command_to_json, dumps, report_to_json
 from raftbook.trials.processes.log_check import OF_OPERATORS
-from raftbook.vocabulary.commands import AddInstrument
+from raftbook.vocabulary.commands import AddInstrument, Tick
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number
 from tests.support.recorded_flow import read_recorded_flow
@@ -104,7 +104,7 @@ async def test_every_book_matches_nasdaqs_after_the_leader_is_killed_halfway(
         assert log.is_whole
         assert (log.state.index, log.state.chain_digest.hex()) == (index, digest)
         log.state.exchange.check()
-        executed = [one for one in log.executed if not isinstance(one.command, OF_OPERATORS)]
+        executed = [one for one in log.executed if not isinstance(one.command, (*OF_OPERATORS, Tick))]
         assert [one.command for one in executed] == sent, f"{node_id}: each command once, in the order of the file"
         assert reports == [as_reported(one.execution, log) for one in executed]
         assert [makers_of(one.execution) for one in executed] == [
