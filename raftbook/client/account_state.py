@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from decimal import Context, Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -98,6 +98,7 @@ class AccountState:
         """
         self.settled_index = self._confirmed_index = 0
         """`Outcomes` raises `settled_index` when an unknown outcome of this account has become known."""
+        self.wake: Callable[[], None] = lambda: None
         self.version = 0
         """Counts the changes of the account. A change wakes the `watch` loop.
 

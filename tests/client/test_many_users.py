@@ -12,13 +12,17 @@ from typing import TypedDict, is_typeddict
 from unittest.mock import patch
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
 import raftbook
 from raftbook.client import Balance, Fill, Order, Report
 from raftbook.client.account_state import AccountState
 from raftbook.client.transport.outcomes import MOST_ACCOUNTS, Outcomes
-from raftbook.errors import OutcomeUnknownError
+from raftbook.client.watch import Watch
+from raftbook.errors import OutcomeUnknownError, UnreachableError
+from raftbook.vocabulary.stamps import Stamp
 from tests.client.test_watch import BID, current
 
 MONEY = {"account": "amy", "asset": "USD", "amount": "1", "reference": "r"}
@@ -71,6 +75,69 @@ def test_the_unknown_outcomes_of_too_many_accounts_count_for_all():
         assert not outcomes.doubts_of("amy")
         outcomes.doubt(None, 1, BID | {"account": f"user-{number}"})
     assert outcomes.doubts_of("amy")
+
+
+@given(
+    st.lists(
+        st.tuples(
+            st.sampled_from(["doubt"] * 3 + ["fence", "expire"]), st.integers(0, 2), st.sampled_from([*ALL, None])
+        )
+    )
+)
+def test_an_account_stays_in_doubt_until_each_of_its_unknown_commands_is_settled(steps):
+    """Sender 0 has no stamps, and a command without an account concerns all. Step N has the time limit N."""
+    outcomes, unknown = Outcomes(RLock()), []
+    for step, (kind, sender, account) in enumerate(steps, 1):
+        if kind == "doubt":
+            stamp = Stamp(sender, step, 0, 0) if sender else None
+            outcomes.doubt(stamp, step, BID | {"account": account} if account else BID)
+            unknown.append((sender, step, account))
+        elif kind == "fence" and sender:
+            outcomes.fence(Stamp(sender, step, 0, 0), {"log_index": step})
+            unknown = [one for one in unknown if one[0] != sender]
+        elif kind == "expire":
+            outcomes.settle(outcomes.expired(account or "amy", step - sender), step)
+            unknown = [one for one in unknown if one[1] >= step - sender]
+        for one in ALL:
+            assert outcomes.doubts_of(one) or not any(named in (one, None) for *_, named in unknown)
+    for one in ALL:
+        outcomes.settle(outcomes.expired(one, len(steps) + 1), len(steps))
+    assert not outcomes.doubts
+
+
+async def test_an_idle_loop_does_nothing_until_its_wait_ends(client):
+    async with aclosing(client.watch(account="amy", money=True, wait_s=60)) as views:
+        await current(views)
+        await asyncio.sleep(1)
+        began_at = asyncio.get_running_loop().time()
+        with patch.object(Watch, "_lagging_money", autospec=True, return_value=set()) as check:
+            assert not (await anext(views)).is_stale
+    assert (round(asyncio.get_running_loop().time() - began_at), check.call_count < 5) == (60, True)
+
+
+@pytest.mark.parametrize("cause", ["cut off", "unknown outcome"])
+async def test_an_idle_loop_wakes_when_its_view_turns_stale_and_when_it_is_current_again(client, nodes, cause):
+    async with aclosing(client.watch(account="amy", wait_s=60)) as views, asyncio.timeout(20):
+        await current(views)
+        await asyncio.sleep(1)
+        if cause == "cut off":
+            nodes.views[0].stale_since = nodes.views[1].stale_since = 1
+        else:
+            client._http.outcomes.doubt(None, client.log_time_now + 10**9)
+        assert (await anext(views)).is_stale
+        nodes.views[0].stale_since = nodes.views[1].stale_since = None
+        nodes.service.pass_time(2 * 10**9)
+        await client.assets()  # The client learns the cluster's time.
+        assert not (await anext(views)).is_stale
+
+
+async def test_closing_the_client_ends_an_idle_loop(client):
+    await current(views := client.watch(account="amy", wait_s=60))
+    waiting = asyncio.ensure_future(anext(views))
+    await asyncio.sleep(1)
+    await client.aclose()
+    with pytest.raises(UnreachableError, match="closed"):
+        await asyncio.wait_for(waiting, 1)
 
 
 def test_a_loop_that_starts_after_an_outcome_became_known_waits_for_that_log_index():

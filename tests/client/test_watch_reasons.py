@@ -252,13 +252,14 @@ async def test_a_rejected_renewal_ends_the_watch_unless_it_merely_expired(me, re
                 assert (caught.value.status, caught.value.code) == (400, reason)
 
 
-async def test_a_watch_yields_a_stale_view_if_no_current_view_is_available_before_its_timeout(me, channels):
+async def test_a_watch_yields_a_stale_view_at_once_and_then_after_each_wait(me, channels):
     async with aclosing(me.watch(wait_s=3)) as views:
         await current(views)
         channels.stale.add("orders")
         began = now()
-        assert (await anext(views)).is_stale
-        assert now() - began == pytest.approx(3, abs=0.1)
+        for waited_s in 0, 3:
+            assert (await anext(views)).is_stale
+            assert now() - began == pytest.approx(waited_s, abs=0.1)
 
 
 @pytest.mark.usefixtures("funded")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 if TYPE_CHECKING:
@@ -48,6 +48,8 @@ class Listener(Protocol):
     account: str
     settled_index: int
     """Each of the account's commands that was in doubt has either run by this log index, or will never run."""
+    wake: Callable[[], None]
+    """Tells the loop of a report, or of a change of its unknown outcomes. Any thread may call it."""
 
     def expect(self, report: Report) -> None: ...
 
@@ -87,13 +89,16 @@ class Outcomes:
             if not listeners:
                 del self.listeners[listener.account]
 
-    def _listeners_of(self, accounts: Iterable[str]) -> list[Listener]:
+    def _listeners_of(self, accounts: Iterable[str] | None) -> list[Listener]:
+        """None stands for all accounts."""
+        accounts = list(self.listeners) if accounts is None else accounts
         return [listener for account in accounts for listener in tuple(self.listeners.get(account, ()))]
 
     def reported(self, reports: list[Report]) -> list[Report]:
         for report in reports if self.listeners else ():
             for listener in self._listeners_of(set[str]().union(*map(accounts_in, report["events"]))):
                 listener.expect(report)
+                listener.wake()
         return reports
 
     def doubt(self, stamp: Stamp | None, not_after: int, command: Mapping[str, object] | None = None) -> None:
@@ -106,6 +111,8 @@ class Outcomes:
             self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after), accounts)
             if command and command.get("op") in ("new", "new_list"):
                 self.strays.append(Stray(sender, number, not_after, command))
+        for listener in self._listeners_of(accounts):
+            listener.wake()
 
     def doubts_of(self, account: str) -> dict[int | None, Doubt]:
         doubts = self.doubts.copy().items()
@@ -143,7 +150,8 @@ class Outcomes:
         with self._lock:
             self._settled_index = max(self._settled_index, log_index)
             for sender, doubt in doubts.items():
-                for listener in self._listeners_of(list(self.listeners) if doubt.accounts is None else doubt.accounts):
+                for listener in self._listeners_of(doubt.accounts):
                     listener.settled_index = max(listener.settled_index, log_index)
+                    listener.wake()
                 if self.doubts.get(sender) is doubt:
                     self.doubts.pop(sender, None)
