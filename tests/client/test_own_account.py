@@ -268,12 +268,12 @@ async def test_a_pipeline_with_a_revoked_key_asks_for_the_account_only_once():
         assert paths == ["/v1/key"]
 
 
-async def test_cancel_all_logs_the_warning_if_a_symbol_is_given_as_the_account(nodes, caplog):
+async def test_cancel_all_logs_the_warning_if_the_account_is_unknown(nodes, caplog):
     async with RaftbookClient(nodes.first, account="alice") as client:
         await client.cancel_all()  # A program may begin so, before its account is known.
         await in_calls(client, [ORDER] * 3)
-        report = await client.cancel_all("ACME")
+        report = await client.cancel_all("alcie")
         await client.cancel_all("alice")
     assert [one for one in caplog.messages if "cancel_all" in one] == [
-        f"cancel_all(account='ACME'): {report['warning']}"
+        f"cancel_all(account='alcie'): {report['warning']}"
     ]

@@ -26,8 +26,9 @@ from raftbook.serving.desk.request import SUBMISSION_WAIT_S, Answer, DeskRequest
 from raftbook.serving.desk.service import Service
 from raftbook.serving.desk.stamping import Stamping, door_refusal
 from raftbook.serving.desk.trade_terms import with_trade_terms
+from raftbook.serving.desk.wrong_names import checked_cancel
 from raftbook.serving.server.formats.problems import draining_problem
-from raftbook.vocabulary.commands import CorrectTrade
+from raftbook.vocabulary.commands import CancelAll, CorrectTrade
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamp_bytes import encode_stamp
@@ -326,6 +327,9 @@ class Reception:
                     continue
                 if report.execution is None:
                     request.problem = NotHeldError.of_report(report.origin, report.sequence)
+                elif type(request.command) is CancelAll:
+                    caller = request.caller or self._caller
+                    request.report = checked_cancel(self._service.state, caller, request.command, report)
                 else:
                     request.report = report
                 answered.append(request)

@@ -35,7 +35,7 @@ _PREFLIGHT_HEADERS: Final = {
     "Access-Control-Allow-Methods": "GET, HEAD, POST, PATCH, DELETE",
     "Access-Control-Allow-Headers": (
         f"Authorization, Content-Type, {KEY_HEADER}, {TIMESTAMP_HEADER}, {NONCE_HEADER}, {SIGNATURE_HEADER}, "
-        f"{CLUSTER_ID_HEADER}, X-Request-Id"
+        f"{CLUSTER_ID_HEADER}, Idempotency-Key, X-Request-Id"
     ),
     "Access-Control-Max-Age": "600",
     "Vary": "Origin",

@@ -120,6 +120,7 @@ CASES = {
     "bracket": ([BRACKET], ["150=0|66=l|11=a", "11=p|38=2|636=N", "11=s|40=3|636=N"]),
     "exits start": ([BRACKET, SELL], ["150=0", "150=F", "150=F", "11=p|150=D|636=Y", "11=s|150=D|636=N"]),
     "basket": ([BRACKET.replace("69=OTOCO|", "")], ["35=N|66=l|431=7|73=3|103=11"]),
+    "swapped exits": ([BRACKET.replace("99=95", "99=115")], ["35=N|66=l|431=7|73=3"]),
     "refused list": ([BRACKET.replace("38=2", "38=999")], ["35=N|103=3|66=l|11=a|11=p|11=s|39=8"]),
     "mass cancel": ([BUY, "35=q|11=q|530=1|55=ACME|54=1"], ["150=4|11=a", "35=r|11=q|530=1|531=1|533=1"]),
     "mass cancel of nothing": (["35=q|11=q|530=1|55=NONE"], ["35=r|531=0|532=1"]),

@@ -1,40 +1,39 @@
-"""Warns a client that relies on the header Idempotency-Key. Only an order's own id makes it safe to repeat."""
+"""Gives an id to a new order or list that has none. With the header Idempotency-Key, a retry gets the same id."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable
+from hashlib import sha256
 from typing import Final
 
 from starlette.requests import Request
 
-from raftbook.formats.json import value_of_field
+from raftbook.formats.json import Json, value_of_field
 from raftbook.serving.desk.request import random_client_order_id
 from raftbook.serving.server.formats.headers import header_of
 
 _ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
-_WARNING: Final = (
-    "raftbook ignores the header Idempotency-Key, so a retry would make a second order; send that key as "
-    "client_order_id, or as client_list_id for a list"
-)
 
 
 class MissingIds:
-    """Notes whether an order of a request has no id of its own."""
+    """Makes ids from the header and a command's position in the request.
+
+    The body is no part of an id, so that the engine refuses another order with the same header. Keep the formula: a
+    retry may reach a node of another release.
+    """
 
     def __init__(self, request: Request) -> None:
-        self._scope, self._is_missing = request.scope, False
+        self._key = header_of(request.scope, b"idempotency-key")
 
-    def new_id(self) -> str:
-        """Returns a random id for such an order."""
-        self._is_missing = True
-        return random_client_order_id()
+    def at(self, place: int) -> Callable[[], str]:
+        """Returns the function that makes the id of the command at this position."""
+        if not self._key:
+            return random_client_order_id
+        return lambda: f"ik-{sha256(f'{place} {self._key}'.encode()).hexdigest()[:32]}"
 
-    def look_at(self, fields: Mapping[str, object]) -> None:
-        """Checks a command that is forwarded, and gets its id later."""
-        name = _ID_FIELDS.get(str(value_of_field(fields.get("op"))))
-        self._is_missing |= name is not None and value_of_field(fields.get(name)) is None
-
-    def warning(self, other: object = None) -> str | None:
-        """Returns the warning for the request's first report, after the `other` warning that this report has."""
-        is_relied_on = self._is_missing and header_of(self._scope, b"idempotency-key") is not None
-        return "; ".join(str(one) for one in (other, is_relied_on and _WARNING) if one) or None
+    def filled_in(self, fields: Json, place: int) -> Json:
+        """Returns a command for forwarding, with its id. The header itself is not forwarded."""
+        name = _ID_FIELDS.get(str(value_of_field(fields.get("op")))) if self._key else None
+        if name is None or value_of_field(fields.get(name)) is not None:
+            return fields
+        return {**fields, name: self.at(place)()}

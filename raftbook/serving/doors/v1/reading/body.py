@@ -51,11 +51,11 @@ _array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
 def command_reader(
-    desk: NodeDesk, caller: Caller, new_id: Callable[[], str] = random_client_order_id
-) -> Callable[[Source], Command]:
-    """Returns a function that parses a command of any kind from `caller`. The function raises InvalidCommandError."""
+    desk: NodeDesk, caller: Caller, id_at: Callable[[int], Callable[[], str]] = lambda _: random_client_order_id
+) -> Callable[[Source, int], Command]:
+    """Returns a function that parses a command of any kind, given its position. It raises InvalidCommandError."""
     admit, decimals = desk.admission(caller), desk.decimals(caller)
-    return lambda data: command_from_json(data, generate_client_order_id=new_id, admit=admit, decimals=decimals)
+    return lambda data, at: command_from_json(data, generate_client_order_id=id_at(at), admit=admit, decimals=decimals)
 
 
 async def read_command(request: Request, query: Query, op: str, desk: NodeDesk, new_id: Callable[[], str]) -> Command:
@@ -84,9 +84,9 @@ async def read_document(request: Request, limits: LimitsConfig, kind: type[_Read
 
 
 async def read_array(
-    request: Request, limits: LimitsConfig, read: Callable[[Source], _ReadT]
+    request: Request, limits: LimitsConfig, read: Callable[[Source, int], _ReadT]
 ) -> list[_ReadT | InvalidCommandError]:
-    """Calls `read` on each element of the body's array, and returns each result or its InvalidCommandError.
+    """Calls `read` on each element of the body's array and its position. Returns each result or InvalidCommandError.
 
     Raises an error if the body is not an array, or has too many elements.
     """
@@ -98,7 +98,7 @@ async def read_array(
         if found and len(found) % PART == 0:
             await desk_of(request.scope).slices.yield_now()
         try:
-            found.append(read(json_from_cbor(element) if is_cbor else element))
+            found.append(read(json_from_cbor(element) if is_cbor else element, len(found)))
         except InvalidCommandError as error:
             found.append(error)
     return found

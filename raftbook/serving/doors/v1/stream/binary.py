@@ -14,6 +14,7 @@ from raftbook.formats.binary import ERROR, INSTRUMENT, PENDING, SKIPPED
 from raftbook.formats.binary.answers import AnswerWriter
 from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import command_to_json
+from raftbook.formats.json.admission import swapped_exits
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.views import omitted_to_json
 from raftbook.serving.desk.caller import Caller
@@ -199,4 +200,4 @@ def _fault_of(command: Command, decimals: Callable[[], Decimals]) -> InvalidComm
                 and not decimals().may_be_for_contract(command_to_json(command))
             ):
                 return InvalidCommandError(f"{field} must be above zero; only the prices of a contract can be lower")
-    return None
+    return swapped_exits(command)

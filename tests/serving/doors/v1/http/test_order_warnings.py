@@ -83,12 +83,9 @@ async def test_a_trailing_exit_that_cannot_fill_at_its_trigger_gets_a_warning_wh
 
 async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
     await open_spot(http)
-    entry, swapped = limit("buy", "20"), (limit("sell", "40"), stop("sell", "45"))
+    entry = limit("buy", "20")
     cases = [
-        (
-            linked("a", "otoco", entry, limit("sell", "19"), stop("sell", "22")),
-            "a profit as soon as the entry is filled; check the prices\nthe stop price 22.00 of a-3 is not below",
-        ),
+        (linked("a", "otoco", entry, limit("sell", "19"), stop("sell", "18")), "a profit as soon as the entry is"),
         (linked("b", "otoco", entry, limit("sell", "22"), stop("sell", "19")), None),
         (replace("b-3", stop_price="20"), "the stop price 20.00 of b-3 is not below the entry's price 20.00"),
         (replace("b-1", price="21"), None),
@@ -99,7 +96,8 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
         (linked("o", "oto", entry, stop("buy", "19")), "19.00 of o-2 is not above"),
         (linked("m", "oto", entry, {"side": "sell", "order_type": "market"}), None),
         (linked("f", "oto", stop("buy", "60"), stop("sell", "61")), "the entry's price 60.00"),
-        (linked("g", "otoco", stop("buy", trailing_percent="50"), *swapped), "whether the prices are swapped"),
+        (linked("g", "otoco", stop("buy", trailing_percent="50"), limit("sell", "40"), stop("sell", "35")), None),
+        (replace("g-3", stop_price="45"), "whether the prices are swapped"),
         (linked("h", "oco", limit("sell", "40"), stop("sell", "5")), None),
         # The entry trades at once, below its limit. Afterwards a stop may follow the market.
         (new("others", limit("sell", "30", quantity="2")), None),
@@ -107,7 +105,6 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
         (linked("j", "oto", limit("buy", "35"), stop("sell", "31")), "not below the entry's price 30.00"),
         *[(command, None) for command in trade("33")],
         (replace("i-3", stop_price="32"), None),
-        (linked("k", "oco", *swapped), "the price 40.00 of k-1 is not above the stop price 45.00 of k-2"),
         (linked("l", "oco", limit("sell", "40"), stop("sell", "39")), "had reached the stop price 39.00 of l-2"),
     ]
     await check(http, "accepted", cases)
@@ -141,3 +138,13 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
     ]
     await check(http, "rejected", cases)
     await check(http, "accepted", [(replace(name, "alice", quantity="3"), None) for name in ("a-2", "a-1")])
+
+
+async def test_the_single_endpoints_answer_400_to_swapped_exits_and_to_a_symbol_as_the_account(http):
+    await open_spot(http)
+    swapped = await http.post("/v1/order-lists", json=linked("a", "oco", limit("sell", "40"), stop("sell", "45")))
+    misnamed = await http.delete("/v1/orders?account=spot")
+    assert [(one.status_code, one.json()["field"]) for one in (swapped, misnamed)] == [
+        (400, "orders[0].price"),
+        (400, "account"),
+    ]
