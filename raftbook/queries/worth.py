@@ -217,10 +217,12 @@ class Prices:
             symbol: median_of(state, symbol) if book.settlement_price is None else book.settlement_price
             for symbol, book in exchange.catalog.contracts.items()
         }
+        self._medians: dict[str, int | None] = {}
         prices = {asset: (1, 1)}  # Numerator and denominator. A Fraction takes several times as long.
         for other, (symbol, known) in (_routes_to(state, asset, median_of) if routes is None else routes).items():
             instrument = exchange.instruments[symbol]
-            rate = median_of(state, symbol) or 0, POWERS_OF_TEN[instrument.price_decimals]
+            self._medians[symbol] = median = median_of(state, symbol)
+            rate = median or 0, POWERS_OF_TEN[instrument.price_decimals]
             times, by = rate if other == instrument.base_asset else rate[::-1]
             above, below = prices[known][0] * times, prices[known][1] * by
             common = gcd(above, below)
@@ -259,6 +261,11 @@ class Prices:
         amounts = self.amounts(held)
         amounts.subtract(came_in)
         return self.worth(amounts)
+
+    def medians(self, contracts: Iterable[str]) -> dict[str, int]:
+        """Returns the median price of each market that gives an asset its price, and of these open contracts."""
+        found = self._medians | {one: self._contracts[one] for one in contracts if self.is_open_contract(one)}
+        return {symbol: price for symbol, price in found.items() if price is not None}
 
     def is_open_contract(self, symbol: str) -> bool:
         return symbol in self._contracts and self._books[symbol].settlement_price is None

@@ -175,7 +175,7 @@ class AccountValue(TypedDict):
     read the ranking. Nodes before 0.12.0 send none of these four.
 
     Since 0.13.0, `omits_contracts` says whether `settled` leaves out any of this account's trades.
-    Only nodes of 0.13.0 send a `warning`.
+    `prices` has the median price of each market that was used. Nodes of 0.13.0 lack it, and may send a `warning`.
     """
 
     account: AccountName
@@ -184,6 +184,7 @@ class AccountValue(TypedDict):
     unpriced: list[str]
     balances: dict[str, SignedDecimalText | None]
     positions: dict[str, SignedDecimalText | None]
+    prices: NotRequired[dict[str, SignedDecimalText]]
     profit: NotRequired[SignedDecimalText | None]
     profit_note: NotRequired[str]
     settled: NotRequired[bool]
