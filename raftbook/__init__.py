@@ -11,6 +11,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from raftbook.basics.references import stored_reference
     from raftbook.client import RaftbookClient, SyncClient, connect
     from raftbook.errors import RaftbookError
     from raftbook.instance.handle import Instance
@@ -18,9 +19,23 @@ if TYPE_CHECKING:
 
 __version__ = "0.14.0"
 
-__all__ = ["Instance", "RaftbookClient", "RaftbookError", "SyncClient", "__version__", "connect", "in_memory"]
+__all__ = [
+    "Instance",
+    "RaftbookClient",
+    "RaftbookError",
+    "SyncClient",
+    "__version__",
+    "connect",
+    "in_memory",
+    "stored_reference",
+]
 
-_MODULES = {"Instance": "instance.handle", "RaftbookError": "errors", "in_memory": "sandbox.memory.exchange"}
+_MODULES = {
+    "Instance": "instance.handle",
+    "RaftbookError": "errors",
+    "in_memory": "sandbox.memory.exchange",
+    "stored_reference": "basics.references",
+}
 
 
 def __getattr__(name: str) -> object:

@@ -37,6 +37,7 @@ from raftbook.vocabulary.types import (
     INVITATION_PATTERN,
     KEY_ID_PATTERN,
     KEY_NAME_PATTERN,
+    LONG_REFERENCE_PATTERN,
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
@@ -74,7 +75,7 @@ class Text(NamedTuple):
     at_level_1: Text | None = None
     """A stricter rule for the log at feature level 1, if there is one."""
     in_json: re.Pattern[str] | None = None
-    """A stricter pattern for JSON, if there is one."""
+    """Another pattern for JSON, if there is one."""
     most_bytes: int = 0
     """The size limit in UTF-8 bytes, for a pattern that allows more than ASCII."""
     at_level_6: Text | None = None
@@ -245,7 +246,12 @@ _ADDRESS: Final = Text(
 )
 _ASSET: Final = Text(SYMBOL_PATTERN, "1 to 24 of A-Z a-z 0-9 . _ -", "USD", "asset")
 _REFERENCE: Final = Text(
-    CLIENT_ORDER_ID_PATTERN, "1 to 64 printable ASCII characters without spaces", "w1", "reference"
+    CLIENT_ORDER_ID_PATTERN,
+    "1 to 64 printable ASCII characters without spaces",
+    "w1",
+    "reference",
+    expected='1 to 255 printable ASCII characters without spaces, such as "w1"',
+    in_json=LONG_REFERENCE_PATTERN,
 )
 _INVITATION: Final = Text(INVITATION_PATTERN, "16 of 0-9 a-f", "3f9c2a7be01d4468")
 _ORIGIN: Final = Text(ORIGIN_PATTERN, "1 to 64 of A-Z a-z 0-9 . _ : -", "n1.3")

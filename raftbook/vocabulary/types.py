@@ -32,6 +32,9 @@ IDENTIFIER_PATTERN: Final = re.compile(r"[A-Za-z0-9._:\-]{1,36}", re.ASCII)
 CLIENT_ORDER_ID_PATTERN: Final = re.compile(r"[!-~]{1,64}", re.ASCII)
 """Shape of a client order id from feature level 2 on: printable ASCII without spaces; match it with `fullmatch`."""
 
+LONG_REFERENCE_PATTERN: Final = re.compile(r"[!-~]{1,255}", re.ASCII)
+"""Shape of a payment's reference in JSON. The log has its `stored_reference`."""
+
 CLIENT_LIST_ID_PATTERN: Final = re.compile(r"[!-~]{1,62}", re.ASCII)
 """Shape of a client list id. It is short enough to become a client order id when `-1` is appended."""
 

@@ -12,6 +12,7 @@ from difflib import get_close_matches
 from itertools import pairwise
 from typing import Any, Final, final
 
+from raftbook.basics.references import stored_reference
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number, shown
 from raftbook.formats.json.typed.schedule_items import read_items
@@ -77,7 +78,7 @@ class FieldReader:
             if not match(value):
                 noun = self._kind.noun if isinstance(self._kind, Text) else ""
                 raise self._invalid(f"{shown(value)} is not {f'a valid {noun}' if noun else 'valid'}")
-            return value
+            return stored_reference(value) if self._name == "reference" else value
         if isinstance(self._kind, Word):
             labels = self._kind.labels
             if value not in labels:
