@@ -155,7 +155,13 @@ def forbidden_imports(name: str, tree: ast.Module) -> list[str]:
 
 
 ENTRY_POINTS = {
-    "raftbook": {"raftbook.client", "raftbook.errors", "raftbook.instance.handle", "raftbook.sandbox.memory.exchange"},
+    "raftbook": {
+        "raftbook.basics.references",
+        "raftbook.client",
+        "raftbook.errors",
+        "raftbook.instance.handle",
+        "raftbook.sandbox.memory.exchange",
+    },
     "raftbook.__main__": {"cli.main"},
 }
 """These two import upwards, and only when they are asked to."""

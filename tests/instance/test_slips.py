@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 import raftbook
-from raftbook.errors import RaftbookError
+from raftbook.errors import InvalidCommandError, RaftbookError
 from tests.support.keyed_venue import ADMIN
 
 pytestmark = pytest.mark.quick
@@ -62,5 +62,8 @@ def test_an_exchange_in_memory_refuses_them_but_cancels_for_an_account_that_has_
     with raftbook.in_memory("single") as exchange:
         for command, words in SLIPS:
             assert words in exchange.submit(command)["detail"]
+        for name in ("ACME", "BTC/USDT"):
+            with pytest.raises(InvalidCommandError, match=name):
+                exchange.cancel_all(name)
         reports = exchange.submit_many([ORDER | {"account": "ACME"}, {"op": "cancel_all", "account": "ACME"}])
         assert ([one["status"] for one in reports], exchange.orders()) == (["accepted"] * 2, [])
