@@ -40,13 +40,18 @@ _PREFLIGHT_HEADERS: Final = {
     "Access-Control-Max-Age": "600",
     "Vary": "Origin",
 }
+_FORWARDED: Final = frozenset((b"forwarded", b"x-forwarded-for", b"x-real-ip"))
+_UNKNOWN_PROXY: Final = (
+    "this request came through a proxy, but the node requires no keys, so each visitor would be an administrator; set "
+    "require_keys = true in [security], or proxy_has_login = true if the proxy lets only administrators in"
+)
 
 
 class AllowedOrigins:
     """The origins of a cluster's pages. `api_addresses` returns the current addresses (HOST:PORT) of its nodes.
 
     `allowed_origins` are the origins of reverse proxies. They are accepted whatever the request's scheme and Host,
-    since a proxy may change both.
+    since a proxy may change both. With `refuses_proxies`, a request that a proxy has marked as forwarded is refused.
     """
 
     FOREIGN_HOST = (
@@ -61,8 +66,14 @@ class AllowedOrigins:
     )
 
     def __init__(
-        self, api_addresses: Callable[[], Sequence[str]], own_address: str, allowed_origins: Sequence[str] = ()
+        self,
+        api_addresses: Callable[[], Sequence[str]],
+        own_address: str,
+        allowed_origins: Sequence[str] = (),
+        *,
+        refuses_proxies: bool = False,
     ) -> None:
+        self.refuses_proxies = refuses_proxies
         self._api_addresses = api_addresses
         self._behind_proxies = frozenset(allowed_origins)
         self._on_loopback = is_loopback(_host_of(own_address))
@@ -123,6 +134,8 @@ class OnlyOwnPages:
         # Check the host only without TLS. With TLS, the browser has compared it with the certificate.
         if host is not None and scope["scheme"] == "http" and not self.origins.is_known_host(host):
             app = self.refuse(ProblemError(403, "foreign_host", self.origins.FOREIGN_HOST.format(host[:100])))
+        elif self.origins.refuses_proxies and any(name in _FORWARDED for name, _ in scope["headers"]):
+            app = self.refuse(ProblemError(403, "foreign_host", _UNKNOWN_PROXY))
         elif origin is None:
             pass
         elif self.origins.allows(origin, scope["scheme"], host or ""):

@@ -129,7 +129,7 @@ async def test_a_draining_node_behind_a_proxy_answers_health_checks_for_the_whol
     ],
 )
 async def test_a_node_stops_listening_unless_a_proxy_has_checked_it_recently(more, age_s, proxies):
-    service = MemoryNode(replace(THREE, security=SecurityConfig(trusted_proxies=proxies)))
+    service = MemoryNode(replace(THREE, security=SecurityConfig(trusted_proxies=proxies, proxy_has_login=True)))
     async with crowd(service, 3) as (server, address, _):
         await get(address, "/readyz", CHECK + more)
         await asyncio.sleep(age_s)
