@@ -221,10 +221,8 @@ class Copier:
         answer = await next_stretch(self._client, position.cursor)
         self._check_origin(position, answer)
         if resumes_at(answer) and not self._accepts_gaps:
-            raise WrongHistoryError(
-                f"no node has the history from log index {position.log_index:,} to {resumes_at(answer) - 1:,}. Bring "
-                "back a node that has it, or give --accept-gaps to go on without these rows"
-            )
+            gap = cast("Json", answer.document)["gap"]
+            raise WrongHistoryError(f"{gap}, or give --accept-gaps to go on without these rows")
         return answer
 
     async def _learn_balances(self, answer: Answer, position: Position) -> int:

@@ -30,35 +30,58 @@ venue = RaftbookClient(urls, api_key=os.environ.get("TRADE_KEY"), ca_file=os.env
 admin = RaftbookClient(urls, api_key=os.environ.get("ADMIN_KEY"), ca_file=os.environ.get("CA_FILE"))
 database = sqlite3.connect(os.environ.get("DATABASE", "marketplace.sqlite"))
 database.row_factory = sqlite3.Row
+SALES = "CREATE TABLE IF NOT EXISTS sales (trade_id INTEGER PRIMARY KEY, symbol, price, quantity, is_busted)"
 database.executescript("""
+    PRAGMA journal_mode = WAL;  -- Otherwise any reader of the file holds up all writes.
     CREATE TABLE IF NOT EXISTS grants (owner, name, account, asset, amount, made_at, is_paid, UNIQUE (owner, name));
-    CREATE TABLE IF NOT EXISTS sales (trade_id INTEGER PRIMARY KEY, symbol, price, quantity, is_busted);
     CREATE TABLE IF NOT EXISTS position (id INTEGER PRIMARY KEY, cursor);
     INSERT OR IGNORE INTO position VALUES (1, NULL);
 """)
+database.execute(SALES)
+
+
+def mark_busts(stretch):
+    busts = [(trade_id,) for trade_id in stretch.get("corrected_trades", [])]
+    database.executemany("UPDATE sales SET is_busted = 1 WHERE trade_id = ?", busts)
 
 
 def store(stretch):
     """Stores a stretch with its cursor. Storing it again changes no sale, so every worker may do it."""
     sales = stretch["trades"]
-    busts = [(trade_id,) for trade_id in stretch.get("corrected_trades", [])]
     with database:
         database.executemany("INSERT OR IGNORE INTO sales VALUES (:trade_id, :symbol, :price, :quantity, 0)", sales)
-        database.executemany("UPDATE sales SET is_busted = 1 WHERE trade_id = ?", busts)
+        mark_busts(stretch)
         database.execute("UPDATE position SET cursor = ?", [stretch["cursor"]])
+
+
+def begin_again(cursor):
+    """After a restore, keeps the old sales in another table, and doubts every deposit. Only one worker does it."""
+    with database:
+        if database.execute("UPDATE position SET cursor = NULL WHERE cursor = ?", [cursor]).rowcount:
+            database.execute(f"ALTER TABLE sales RENAME TO sales_before_restore_{time.time_ns()}")
+            database.execute(SALES)
+            database.execute("UPDATE grants SET is_paid = 0, made_at = 0")
 
 
 async def copy_sales():
     while True:
         try:
             (cursor,) = database.execute("SELECT cursor FROM position").fetchone()
+            for grant in database.execute("SELECT rowid, * FROM grants WHERE NOT is_paid AND made_at = 0").fetchall():
+                await pay(grant)
             async for stretch in venue.follow_history(cursor):
                 store(stretch)
         except Exception as error:
-            if isinstance(error, ProblemError) and error.status < 500 and error.status != 429:
+            is_final = isinstance(error, ProblemError) and error.status < 500 and error.status != 429
+            if not is_final:
+                log.exception("The copy of sales has failed, and will try again")
+            elif error.code == "other_history":
+                begin_again(cursor)
+            else:
+                with database:
+                    mark_busts(error.members)  # A gap names its busts, which no later stretch does.
                 log.critical("The copy of sales has stopped: %s (cursor: %s)", error, error.members.get("cursor"))
                 return
-            log.exception("The copy of sales has failed, and will try again")
         await asyncio.sleep(1)
 
 
@@ -89,7 +112,7 @@ async def answer_bad_input(_request, error):  # FastAPI's own answer repeats the
 
 def check(report: Report, harmless=None):
     reason = report.get("reason")
-    if reason in ("submission_expired", "too_many_transfers"):
+    if reason in ("submission_expired", "too_many_transfers", "forbidden"):  # The last is a fault of our key.
         raise HTTPException(503, "try_again")
     if reason not in (None, harmless):
         raise HTTPException(409, reason)
@@ -122,12 +145,26 @@ def plan_grant(owner, name, account, asset, amount):
     return database.execute("SELECT rowid, * FROM grants WHERE owner = ? AND name = ?", [owner, name]).fetchone()
 
 
+async def is_in_ledger(account, asset, reference):
+    lines = await admin.ledger(account=account, asset=asset, consistency="linearizable")
+    if any(line.get("reference") == reference for line in lines):
+        return True
+    if lines.complete_from:
+        raise HTTPException(503, "ledger_incomplete")  # It may have been paid. The operator must fill the gap.
+    return False
+
+
 async def pay(grant):
+    """Makes a deposit once, and first the market of its item."""
     if grant["is_paid"]:
         return
-    if time.time() > grant["made_at"] + REPEAT_LIMIT_S:
-        raise HTTPException(410, "too_old_to_repeat")  # It may have been paid. The operator must read the ledger.
-    check(await admin.deposit(grant["account"], grant["asset"], grant["amount"], reference=f"grant-{grant['asset']}"))
+    account, asset, reference = grant["account"], grant["asset"], f"grant-{grant['asset']}"
+    if asset != MONEY:
+        market = {"base_asset": asset, "quote_asset": MONEY, "price_decimals": 2, "quantity_decimals": 0}
+        check(await admin.add_asset(asset, 0), harmless="asset_exists")
+        check(await admin.add_instrument({"symbol": asset, **market}), harmless="instrument_exists")
+    if time.time() < grant["made_at"] + REPEAT_LIMIT_S or not await is_in_ledger(account, asset, reference):
+        check(await admin.deposit(account, asset, grant["amount"], reference=reference))
     with database:
         database.execute("UPDATE grants SET is_paid = 1 WHERE rowid = ?", [grant["rowid"]])
 
@@ -144,12 +181,8 @@ async def list_item(account: Account, name: Name, quantity: Quantity):
     grant = plan_grant(account, name, account, f"item-{secrets.token_hex(9)}", quantity)
     if grant["amount"] != quantity:
         raise HTTPException(409, "item_has_another_quantity")
-    symbol = grant["asset"]
-    market = {"symbol": symbol, "base_asset": symbol, "quote_asset": MONEY, "price_decimals": 2, "quantity_decimals": 0}
-    check(await admin.add_asset(symbol, 0), harmless="asset_exists")
-    check(await admin.add_instrument(market), harmless="instrument_exists")
     await pay(grant)
-    return {"symbol": symbol}
+    return {"symbol": grant["asset"]}
 
 
 @app.get("/items")

@@ -102,7 +102,7 @@ def test_a_sign_up_with_a_lost_answer_pays_once(worker, venue, monkeypatch):
     assert balances(venue) == ["100.00"]
 
 
-def test_no_deposit_is_sent_again_once_the_venue_may_have_forgotten_it(market, worker, monkeypatch):
+def test_an_old_deposit_is_not_sent_again_if_the_ledger_has_it(market, worker, monkeypatch):
     ann, _, hat = market
     lose_answer(monkeypatch, worker.admin, "deposit")
     assert ann.put("/items/cap", quantity=5).status_code == 504
@@ -110,7 +110,7 @@ def test_no_deposit_is_sent_again_once_the_venue_may_have_forgotten_it(market, w
     monkeypatch.setattr(worker.admin, "deposit", None)
     ann.sign_up()
     assert ann.list_item() == hat
-    assert ann.put("/items/cap", quantity=5).status_code == 410
+    assert ann.put("/items/cap", quantity=5).status_code == 200
 
 
 def test_a_user_reaches_neither_another_account_nor_the_money(market, worker, venue):
@@ -140,6 +140,7 @@ def test_an_invalid_price_gets_422(market, price):
         (UnreachableError("no node"), 503),
         (ProblemError(401, "key_revoked", "the app's key, not the user's"), 503),
         ({"status": "rejected", "reason": "submission_expired"}, 503),
+        ({"status": "rejected", "reason": "forbidden"}, 503),
     ],
 )
 def test_a_failure_is_not_shown_as_a_refusal(market, worker, monkeypatch, result, status):
@@ -184,11 +185,21 @@ def test_two_workers_store_a_sale_once_and_mark_its_bust(market, worker, start_w
     wait_for_sales(other, lambda answer: answer.json() == [{**sale, "is_busted": 1}])
 
 
-def test_a_gap_in_the_history_stops_the_sales_and_is_logged(start_worker, monkeypatch, caplog):
+def test_a_gap_in_the_history_stops_the_sales_and_applies_its_busts(start_worker, monkeypatch, caplog):
     async def follow_history(*_):
-        yield {"trades": [], "cursor": "before"}
-        raise ProblemError(410, "not_held", "a gap", members={"cursor": "after"})
+        yield {"trades": [{"trade_id": 1, "symbol": "hat", "price": "1", "quantity": "1"}], "cursor": "before"}
+        raise ProblemError(410, "not_held", "a gap", members={"cursor": "after", "corrected_trades": [1]})
 
     monkeypatch.setattr(RaftbookClient, "follow_history", follow_history)
     wait_for_sales(start_worker(), lambda answer: answer.status_code == 503)
     assert "stopped: a gap (cursor: after)" in caplog.text
+    with closing(sqlite3.connect(os.environ["DATABASE"])) as database:
+        assert database.execute("SELECT is_busted, cursor FROM sales, position").fetchall() == [(1, "before")]
+
+
+def test_a_reader_of_the_database_holds_up_no_write(market):
+    ann, _, _ = market
+    with closing(sqlite3.connect(os.environ["DATABASE"])) as report:
+        next(rows := report.execute("SELECT * FROM grants"))
+        ann.list_item("cap")
+        rows.close()

@@ -25,6 +25,11 @@ class Conditions(NamedTuple):
     from_order_id: int = 0
 
 
+def is_first_page(conditions: Conditions) -> bool:
+    """Whether the search wants the venue's first open orders. It then skips only ended orders, and stops early."""
+    return conditions == Conditions(None)
+
+
 def search_size(state: State, conditions: Conditions, most: int) -> int:
     """Estimates the work of taking the first `most` of `found_orders`, in orders copied. O(accounts named)."""
     registry, names = state.exchange.registry, conditions.accounts

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import aclosing
+from unittest.mock import patch
 
 import pytest
 
@@ -14,6 +15,12 @@ from raftbook.errors import ProblemError, UnreachableError
 from tests.client.test_watch import BID, now
 
 TRADE = [BID | {"account": "amy"}, BID | {"account": "ben", "side": "sell"}]
+
+
+@pytest.fixture
+async def nodes(nodes):
+    nodes.views[1].origin = "n2.1"
+    return nodes
 
 
 @pytest.fixture
@@ -85,12 +92,42 @@ async def test_a_gap_at_every_node_raises_an_error_with_the_cursor_after_it(clie
 async def test_a_gap_raises_no_error_while_a_node_that_may_have_the_rows_is_down(client, other, nodes):
     await lose_a_trade(nodes, other)
     nodes.kill_first()
-    following = asyncio.create_task(trade_ids(other.follow_history(), 1))
-    await asyncio.sleep(30)
-    assert not following.done()
-    nodes.link.heal()
+    down = [one._replace(reachable=one.id != "n1") for one in nodes.service.cluster.statuses()]
+    with patch.object(nodes.service.cluster, "statuses", return_value=down):
+        following = asyncio.create_task(trade_ids(other.follow_history(), 1))
+        await asyncio.sleep(30)
+        assert not following.done()
+        nodes.link.heal()
     with pytest.raises(ProblemError, match="no node has the history"):
         await following
+
+
+async def test_a_gap_behind_a_proxy_raises_an_error_that_claims_nothing_of_hidden_nodes(other, nodes):
+    await lose_a_trade(nodes, other)
+    nodes.kill_first()  # Its peers still reach it.
+    with pytest.raises(ProblemError, match=r"^the nodes that were asked lack .* not all can be asked from here") as gap:
+        await trade_ids(other.follow_history(), 1)
+    assert (gap.value.code, "cursor" in gap.value.members) == ("not_held", True)
+
+
+async def test_the_loop_can_end_when_it_has_caught_up(client, monkeypatch):
+    monkeypatch.setattr("raftbook.serving.doors.v1.http.history.STRETCH_ITEMS", 4)
+    cursor = None
+    for count, expected in (3, [1, 2, 3]), (0, []), (1, [4]):
+        await client.submit_many(TRADE * count)
+        stretches = [one async for one in client.follow_history(cursor, until_caught_up=True)]
+        assert [trade["trade_id"] for one in stretches for trade in one["trades"]] == expected
+        cursor = stretches[-1]["cursor"] if stretches else cursor
+
+
+async def test_a_node_that_only_lags_waits_for_the_cursor(client, nodes):
+    await client.submit_many(TRADE)
+    *_, last = [one async for one in client.follow_history(until_caught_up=True)]
+    nodes.service.stall()
+    await client.submit_once([{"op": "tick"}])
+    index, rest = last["cursor"].split("-", 1)
+    asyncio.get_running_loop().call_later(1, nodes.service.resume)
+    assert (await client.get("/v1/history/rows", {"cursor": f"{int(index) + 1}-{rest}"}, wait_s=5)).document["cursor"]
 
 
 async def test_rows_that_one_node_lacks_come_from_another(client, nodes, monkeypatch):
@@ -116,6 +153,7 @@ async def test_rows_that_one_node_lacks_come_from_another(client, nodes, monkeyp
         ("0000-9-0-0", ProblemError, "cursor: .* is not valid; expected the cursor of the last answer, or none"),
         ("2-0-1-7", ProblemError, "not"),
         ("002-0-1-7", ProblemError, "not those of this cluster"),
+        ("9999-0-9998-7", ProblemError, "keep the old copy, which alone has the lost rows, and begin a new copy"),
     ],
 )
 async def test_a_wrong_cursor_ends_the_loop_with_an_error(client, cursor, error, words):

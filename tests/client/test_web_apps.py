@@ -13,7 +13,8 @@ import raftbook
 from raftbook.client import Asset
 from raftbook.client.arguments import Forwarded, as_document
 from raftbook.errors import ProblemError
-from tests.client.commands import new
+from tests.client.commands import new, numbered
+from tests.support.large_reads import read_by_children
 
 UUID_7 = UUID(int=7)
 
@@ -104,3 +105,11 @@ def test_pydantic_heeds_the_configuration_of_a_document(monkeypatch):
     newer = {"asset": "USD", "decimals": 2, "newer": 1}
     assert pydantic.TypeAdapter(Asset).validate_python(newer) == newer
     del Asset.__twin__
+
+
+async def test_the_first_page_of_the_venues_open_orders_does_not_fork_the_node(client, monkeypatch):
+    await client.submit_many(numbered(100))
+    children = read_by_children(monkeypatch, largest_copy=5)
+    page = await client.orders(limit=3)
+    assert ([one["client_order_id"] for one in page], children) == (["a0", "a1", "a2"], [])
+    assert (len(await client.orders(limit=3, cursor=page.next_cursor)), len(children)) == (3, 1)

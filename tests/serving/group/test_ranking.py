@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import random
+from unittest.mock import patch
 
 import msgspec
 import pytest
 
 from raftbook.cluster.config.cluster import RankingConfig
+from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields, decimal_text
 from raftbook.queries.worth import Held, Prices, median_price
 from raftbook.records.history.questions import FindCameIn
@@ -369,3 +371,22 @@ async def test_profit_reads_share_one_history_query_until_a_snapshot_is_loaded(t
         assert [await figures(), await figures(), len(queries)] == [("1100.00", None), ("1100.00", None), 4]
         await asyncio.sleep(RETRY_S)
         assert [await figures(), len(queries)] == [("1100.00", None), 5], "a gap may be filled, so it asks again"
+
+
+@pytest.mark.parametrize("reads_meanwhile", [False, True])
+async def test_money_that_moved_while_the_history_failed_is_no_profit_once_it_is_back(traded, reads_meanwhile):
+    async with traded.unchecked_client(ALICE) as alice:
+
+        async def figures():
+            found = (await alice.get("/v1/accounts/alice/value")).json()
+            return found["value"], found["profit"]
+
+        with patch.object(traded.service.history, "ask", side_effect=NotReadyError("the history has failed")):
+            assert await figures() == ("1020.00", None)
+            await enter(traded, money("transfer", "cy", "100", "USD", to_account="alice"))
+            await enter(traded, money("withdraw", "alice", "30", "USD"))
+            assert not reads_meanwhile or await figures() == ("1090.00", None)
+        await asyncio.sleep(RETRY_S)
+        assert await figures() == ("1090.00", "20.00")
+        await enter(traded, money("deposit", "alice", "5", "USD", reference="later"))
+        assert await figures() == ("1095.00", "20.00")
