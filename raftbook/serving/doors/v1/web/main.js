@@ -28,6 +28,7 @@ import { asNo, describe, Ticket } from "./trading/order_entry.js";
 import { OwnOrders } from "./trading/own_orders.js";
 import { OwnOrdersView } from "./trading/own_orders_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
+import { ignoreRepeats } from "./basics/repeats.js";
 import { saveReceipt } from "./trading/receipts.js";
 import { startShortcuts } from "./frame/shortcuts.js";
 import { Credentials } from "./connection/signing.js";
@@ -46,6 +47,7 @@ const INSTRUMENTS_INTERVAL_MS = 15_000;
 const PAST_SHOWN = 200;
 /** Longer prices need wider columns. */
 const USUAL_PRICE_LENGTH = 10;
+const ENDED_INTERVAL_MS = 1_000;
 
 const nodes = new NodeList(location.origin);
 const credentials = new Credentials(sessionStorage, localStorage);
@@ -349,8 +351,8 @@ function followTrades(followed) {
     { channel: "trades", symbol: followed.symbol },
     tape,
     (message) => {
-      // A second snapshot means that trades may be missing before it, so the candles are loaded again.
-      if (message.type === "snapshot" && !("broken_trades" in message) && previous !== null && message.sequence !== previous) {
+      // A second snapshot means that trades may be missing before it, or that one was busted. So the candles are loaded again.
+      if (message.type === "snapshot" && previous !== null && message.sequence !== previous) {
         chart.show(followed);
         loadDay(followed).then(showQuote);
       }
@@ -380,14 +382,13 @@ async function loadDay(followed) {
 
 /** @param {string} chosen */
 function showAccount(chosen) {
-  if (!ACCOUNT.test(chosen)) {
-    toast("bad", "Not an account name", "Use up to 36 letters, digits and . _ : - without spaces.");
-    byId("account").value = account;
-    return;
-  }
-  if (chosen === account) return;
-  account = chosen;
+  const isValid = ACCOUNT.test(chosen);
   byId("account").value = chosen;
+  byId("account").ariaInvalid = String(!isValid);
+  ticket.setHasAccount(isValid);
+  if (!isValid) toast("bad", "Not an account name", "Use up to 36 letters, digits and . _ : - without spaces.");
+  if (!isValid || chosen === account) return;
+  account = chosen;
   rememberAccount(chosen);
   offerAccounts(recentAccounts());
   if (ordersFeed !== null) stream.unsubscribe(ordersFeed);
@@ -402,6 +403,7 @@ function showAccount(chosen) {
     if (message.type === "snapshot" || adjustments.length > 0) loadLedger(shown, chosen, message.sequence);
     if (message.type === "snapshot" || adjustments.length > 0) loadPayouts(message.sequence);
     if (adjustments.length > 0) tellAdjustment(adjustments[0]);
+    loadEnded();
     ordersChanged();
   };
   ordersFeed = stream.subscribe({ channel: "orders", account: chosen }, shown, changed, (code, detail) => {
@@ -450,10 +452,21 @@ function tellAdjustment(event) {
   else if (event.event === "money_moved") toast("wait", event.cause === "dividend" ? `Dividend on ${event.dividend_asset}` : event.cause === "payment" ? "Payment" : `${event.cause === "refund" ? "Refund" : "Correction"} in ${event.symbol}`, event.explanation ?? `${grouped(event.amount)} ${event.asset}`);
 }
 
+let [isLoadingEnded, isEndedOutdated] = [false, false];
+
+/** One request runs at a time, and only while the past orders are shown. */
 async function loadEnded() {
-  const asked = account;
-  const answer = await api.get(`/v1/orders?status=closed&account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}`).catch(showProblem);
-  if (answer !== undefined && asked === account) ordersView.showEnded(answer.document);
+  isEndedOutdated = true;
+  if (isLoadingEnded) return;
+  isLoadingEnded = true;
+  while (isEndedOutdated && !byId("ended-orders").hidden) {
+    const asked = account;
+    isEndedOutdated = false;
+    const answer = await api.get(`/v1/orders?status=closed&account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${own?.position ?? 0}`).catch(showProblem);
+    if (answer !== undefined && asked === account) ordersView.showEnded(answer.document);
+    await api.pause(ENDED_INTERVAL_MS);
+  }
+  isLoadingEnded = false;
 }
 
 /** @param {string} chosen */
@@ -633,6 +646,7 @@ byId("connection").addEventListener("click", () => {
 addEventListener("hashchange", () => fieldsOfLink(location.hash) === null && followAddress());
 byId("open-help").addEventListener("click", () => byId("help-dialog").showModal());
 
+ignoreRepeats("#submit, #ticket :is(input, select), #order-rows :is(button, input), #confirm-dialog button");
 startShortcuts({
   buy: () => toTicket("buy"),
   sell: () => toTicket("sell"),

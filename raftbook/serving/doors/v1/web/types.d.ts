@@ -138,7 +138,8 @@ type Outcome = { status: V1.Report["status"] | "unknown"; reason?: string; detai
 
 /**
  * A field of a form is a line of text, unless it has `options` (one of them), `choices` (several of them) or `rows` (several
- * lines). Options and choices are texts by value. With `isDecimal`, the text is a number as people type it.
+ * lines). Options and choices are texts by value. With `isDecimal`, the text is a number as people type it. An amount of
+ * the field `asset` also has the `decimals` of each asset.
  */
 type Field = {
   name: string;
@@ -149,6 +150,7 @@ type Field = {
   choices?: Record<string, string>;
   isWide?: boolean;
   isDecimal?: boolean;
+  decimals?: Record<string, number>;
 } & Partial<Record<"type" | "placeholder" | "inputmode" | "min" | "max" | "dir" | "step" | "rows" | "required" | "autofocus", Attribute>>;
 /** An empty field has no value. */
 type Values = Record<string, string | number | string[] | undefined>;

@@ -1,6 +1,9 @@
 // What the operator does to an account: money, credit, blocking, orders and keys.
 
-import { ask, assetOptions, handOver, inputOf } from "./forms.js";
+import { amountField, ask, assetOptions, handOver, inputOf } from "./forms.js";
+import { grouped } from "../basics/format.js";
+import { sentence } from "../basics/reasons.js";
+import { shorter } from "../trading/funds.js";
 
 /** @param {Venue} venue @param {string | undefined} value */
 async function assetField(venue, value) {
@@ -21,12 +24,13 @@ export async function transfer(venue, op, account, asset) {
     text: "If the outcome is unknown, send this form again. The same reference counts once.",
     fields: [
       { name: "account", label: "Account", value: account, required: true, isWide: true },
-      { name: "amount", label: "Amount", isDecimal: true, inputmode: "decimal", required: true, autofocus: account !== undefined },
+      { ...(await amountField(venue, "amount", "Amount")), autofocus: account !== undefined },
       await assetField(venue, asset),
       { name: "reference", label: "Reference", value: reference, required: true, isWide: true },
     ],
     yes: verb,
     commands: (values) => [{ op, ...values }],
+    warning: ([command]) => (op === "deposit" ? similarAccounts(venue, String(command.account)) : null),
     // The exchange also remembers a refusal by its reference, so a corrected transfer needs a new one.
     refused: (form) => {
       const input = inputOf(form, "reference");
@@ -34,8 +38,20 @@ export async function transfer(venue, op, account, asset) {
       reference = newReference();
       input.value = reference;
     },
-    done: (values) => `${values.amount} ${values.asset} ${op === "deposit" ? "deposited for" : "withdrawn from"} ${values.account}`,
+    done: (_, [{ events = [] }]) => {
+      const booked = events.find((event) => event.event === "transferred");
+      return booked === undefined ? "" : `${shorter(grouped(booked.amount))} ${booked.asset} ${op === "deposit" ? "deposited for" : "withdrawn from"} ${booked.account}`;
+    },
   });
+}
+
+/**
+ * The node's warning, if it has not seen the account but knows a similar one. If this read fails, the command's answer says why.
+ * @param {Venue} venue @param {string} account
+ */
+async function similarAccounts(venue, account) {
+  const found = await venue.readSome(`/v1/accounts/${encodeURIComponent(account)}`, { ended: 0 }).catch(() => null);
+  return found?.warning?.includes("did you mean") ? sentence(found.warning) : null;
 }
 
 /**
@@ -46,10 +62,10 @@ export async function changeCredit(venue, account, balance = {}) {
   await ask(venue, {
     title: `Credit of ${account}`,
     text: "The balance may fall this far below zero. 0 removes the credit.",
-    fields: [{ name: "credit_limit", label: "Credit", isDecimal: true, inputmode: "decimal", value: balance.credit_limit, required: true }, await assetField(venue, balance.asset)],
+    fields: [{ ...(await amountField(venue, "credit_limit", "Credit")), value: balance.credit_limit }, await assetField(venue, balance.asset)],
     yes: "Save",
     commands: (values) => [{ op: "set_credit", account, ...values }],
-    done: (values) => `${account} has a credit of ${values.credit_limit} ${values.asset}`,
+    done: (values) => `${account} has a credit of ${shorter(grouped(String(values.credit_limit)))} ${values.asset}`,
   });
 }
 

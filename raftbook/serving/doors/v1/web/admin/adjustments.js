@@ -1,6 +1,6 @@
 // Questions, corrections and dividends. Each form that moves money first shows its dry run.
 
-import { ask, assetOptions, WrongInput } from "./forms.js";
+import { amountField, ask, assetOptions, WrongInput } from "./forms.js";
 import { FEES, MAX_POSITION } from "./instrument_actions.js";
 import { amounts, button, counted, MOST_ROWS, panel, Table } from "./parts.js";
 import { known, messageOf } from "../basics/checks.js";
@@ -84,19 +84,20 @@ export async function chooseWinner(venue, question, op) {
       answers.some((each) => each.settlement_price === undefined) && "This ends the trading in all its answers, and cancels their orders.",
       isFirst ? "With Void, people still win or lose, by the price that they paid. With Refund, nobody does." : "Each position gets or pays the difference.",
     ].filter(Boolean).join(" "),
-    fields: [{ name: "winner", label: "Winner", hint: "several share equally", choices, isWide: true }, ...(isFirst ? [{ ...ALLOW_DEBT, label: "If a refund lacks money" }] : [EXPLANATION, ALLOW_DEBT])],
+    fields: [{ name: "winner", label: "Winner", hint: isYesNo ? undefined : "several share equally", choices, isWide: true }, ...(isFirst ? [{ ...ALLOW_DEBT, label: "If a refund lacks money" }] : [EXPLANATION, ALLOW_DEBT])],
     yes: isFirst ? "Settle" : "Correct",
-    commands: ({ winner, ...rest }) => [String(winner) === REFUND ? { op: "refund_question", question } : { op, question, ...resultOf(winner), ...rest }],
+    commands: ({ winner, ...rest }) => [String(winner) === REFUND ? { op: "refund_question", question } : { op, question, ...resultOf(winner, isYesNo), ...rest }],
     done: ({ winner }) => (String(winner) === REFUND ? `${question} is refunded` : String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().map((each) => choices[String(each)]).join(" and ")}`),
   });
 }
 
 /** The fields of a command for the ticked answers. Raises WrongInput. @param {Values[string]} ticked */
-function resultOf(ticked) {
+function resultOf(ticked, isYesNo = false) {
   const winners = [ticked].flat().map(String);
   if (winners.length === 1) return winners[0] === VOID ? { void: true } : { winner: winners[0] };
   if (winners.includes(REFUND)) throw new WrongInput("A refund has no winner. Choose only Refund.");
   if (winners.length === 0 || winners.includes(VOID)) throw new WrongInput("Choose one or more winners, or only Void.");
+  if (isYesNo) throw new WrongInput("Yes and No cannot both win. Choose one, or Void to pay each side half.");
   return { winners };
 }
 
@@ -151,7 +152,7 @@ async function pay(venue) {
     title: "Make a payment",
     text: "Unlike a transfer, it counts as profit and loss. The same reference counts once.",
     fields: [
-      { name: "amount", label: "Amount", isDecimal: true, inputmode: "decimal", required: true },
+      await amountField(venue, "amount", "Amount"),
       { name: "asset", label: "Asset", options: { "": "Choose …", ...(await someAssets(venue)) }, value: "", required: true },
       { name: "from_account", label: "From the account", required: true },
       { name: "to_account", label: "To the account", required: true },
@@ -189,6 +190,7 @@ async function dryRun(venue, { explanation: _, ...command }) {
   const { trade, outcome } = found;
   const sentences = [
     trade && `${trade.buyer} bought ${grouped(trade.quantity)} ${trade.symbol} from ${trade.seller} at ${grouped(trade.price)}.`,
+    Array.isArray(command.winners) && `The ${command.winners.length} winners share the payout equally.`,
     found.refund && "All stakes, gains and fees go back. A refund cannot be corrected.",
     found.warning && sentence(found.warning),
     ...found.results.map(({ symbol, price }) => `${symbol} at ${grouped(price)}.`),

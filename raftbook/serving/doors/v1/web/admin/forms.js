@@ -3,7 +3,7 @@
 import { outcomeOf } from "./venue.js";
 import { element } from "../basics/dom.js";
 import { toast } from "../basics/toasts.js";
-import { readNumber } from "../basics/typed_numbers.js";
+import { doubtOfPoint, readNumber } from "../basics/typed_numbers.js";
 
 /** Something in a form that cannot become a command. Its message says what to write. */
 export class WrongInput extends Error {}
@@ -18,7 +18,7 @@ export class WrongInput extends Error {}
  * @property {boolean} [isDangerous]
  * @property {string} yes The text of the button.
  * @property {(values: Typed) => Command[]} commands Makes the commands, or raises WrongInput.
- * @property {(values: Typed) => string} done The text of the notice afterwards.
+ * @property {(values: Typed, reports: Outcome[]) => string} done The text of the notice afterwards.
  * @property {(commands: Command[]) => Promise<string | null> | null} [warning] After a text, the operator must press the button again.
  * @property {((commands: Command[]) => Promise<Preview>) | null} [preview] The first press of the button only shows this. It may raise WrongInput.
  * @property {(form: HTMLFormElement) => void} [refused] Is called when it is certain that no attempt was executed.
@@ -85,7 +85,8 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
     }
     showWarning(null);
     tell("wait", "Sending …", "");
-    const { isDone, isInDoubt, kind, title: heading, text: words } = outcomeOf(list, await venue.submit(list), done(values));
+    const reports = await venue.submit(list);
+    const { isDone, isInDoubt, kind, title: heading, text: words } = outcomeOf(list, reports, done(values, reports));
     if (isDone || !dialog.open) toast(kind, heading, words, { stays: kind !== "good" });
     if (isDone) {
       accepted = values;
@@ -158,7 +159,7 @@ function buttonRow(...buttons) {
  * The input of a field, with its label. Properties that are not named here are attributes of the input.
  * @param {Field} field
  */
-function fieldOf({ label, hint, value, options, choices, isWide = false, isDecimal: _, ...attributes }) {
+function fieldOf({ label, hint, value, options, choices, isWide = false, isDecimal: _, decimals: __, ...attributes }) {
   const title = element("span", {}, label, ...(hint === undefined ? [] : [element("small", {}, hint)]));
   const style = isWide ? "entry wide" : "entry";
   if (choices !== undefined) {
@@ -178,10 +179,10 @@ function fieldOf({ label, hint, value, options, choices, isWide = false, isDecim
 function valuesOf(form, fields) {
   const data = new FormData(form);
   /** @param {Field} field */
-  const read = ({ name, choices, type, isDecimal }) => {
+  const read = ({ name, choices, type, isDecimal, decimals }) => {
     if (choices !== undefined) return data.getAll(name).map(String);
     const text = String(data.get(name)).replaceAll("\r\n", "\n").trim();
-    return text === "" ? undefined : type === "number" ? Number(text) : isDecimal ? plainNumber(text) : text;
+    return text === "" ? undefined : type === "number" ? Number(text) : isDecimal ? plainNumber(text, decimals?.[String(data.get("asset"))]) : text;
   };
   return Object.fromEntries(fields.map((field) => [field.name, read(field)]));
 }
@@ -190,10 +191,20 @@ function valuesOf(form, fields) {
  * A typed number as the node reads it. Any other text stays, so that the node refuses it and says why. Raises WrongInput.
  * @param {string} text
  */
-export function plainNumber(text) {
-  const { number, units, doubt } = readNumber(text);
+export function plainNumber(text, decimals = Number.POSITIVE_INFINITY) {
+  const { number, units, doubt: ofComma } = readNumber(text);
+  const doubt = ofComma ?? doubtOfPoint(number, decimals);
   if (doubt !== null) throw new WrongInput(`${text} can mean two numbers. Write ${doubt.join(" or ")}.`);
   return number === null || units.length > 0 ? text : number;
+}
+
+/**
+ * A field for an amount of the asset that the form's field `asset` names.
+ * @param {Venue} venue @param {string} name @param {string} label @returns {Promise<Field>}
+ */
+export async function amountField(venue, name, label) {
+  const decimals = Object.fromEntries((await venue.read("/v1/assets")).map((each) => [each.asset, each.decimals]));
+  return { name, label, isDecimal: true, decimals, inputmode: "decimal", required: true };
 }
 
 /**

@@ -46,6 +46,15 @@ export function readNumber(text) {
 }
 
 /**
+ * The two ways to write what 1.000 may mean, if a field has too few `decimals` for it. Null for any other `number`.
+ * @param {string | null} number @param {number} decimals
+ */
+export function doubtOfPoint(number, decimals) {
+  if (number === null || decimals >= 3 || !/^-?[1-9]\d{0,2}\.\d\d0$/.test(number)) return null;
+  return [number.replace(".", ""), number.replace(/\.?0+$/, "")];
+}
+
+/**
  * Whether an amount in `unit` is one in `asset`. Every currency but cents fits null.
  * @param {string} unit @param {string | null} asset
  */

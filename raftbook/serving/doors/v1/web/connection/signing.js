@@ -42,6 +42,8 @@ export class Credentials {
     this.#lasting = lasting;
     const stored = storage.getItem(STORED_AS) ?? lasting?.getItem(STORED_AS) ?? null;
     this.#key = stored === null ? null : parseKey(stored);
+    // The tab keeps its key through a reload, also if another tab remembers another one.
+    if (stored !== null) storage.setItem(STORED_AS, stored);
   }
 
   get key() {

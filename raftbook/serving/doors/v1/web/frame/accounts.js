@@ -3,12 +3,14 @@
 export const ACCOUNT = /^[A-Za-z0-9._:-]{1,36}$/;
 const ACCOUNTS_KEPT = 8;
 
-/** The latest first. */
+/** The account of this tab first, and then the latest of any tab. */
 export function recentAccounts() {
-  return (localStorage.getItem("raftbook.accounts") ?? "").split(" ").filter((name) => ACCOUNT.test(name));
+  const names = [sessionStorage, localStorage].flatMap((storage) => (storage.getItem("raftbook.accounts") ?? "").split(" "));
+  return [...new Set(names)].filter((name) => ACCOUNT.test(name));
 }
 
 /** @param {string} name */
 export function rememberAccount(name) {
-  localStorage.setItem("raftbook.accounts", [name, ...recentAccounts().filter((other) => other !== name)].slice(0, ACCOUNTS_KEPT).join(" "));
+  sessionStorage.setItem("raftbook.accounts", name);
+  localStorage.setItem("raftbook.accounts", recentAccounts().slice(0, ACCOUNTS_KEPT).join(" "));
 }

@@ -12,7 +12,7 @@ const ROLE_WORDS = {
 };
 
 /**
- * `role` is that of the usual key for this page, and `advice` says which key to enter. `changed` is called after each change,
+ * `role` is that of the usual key for this page, and `advice` says which key to enter. `changed` is called for each new key,
  * with the account of a card, or null.
  * Returns a function that opens the dialog and shows a reason.
  * @param {Credentials} credentials @param {{role: string, advice: string}} usual @param {(account: string | null) => void} changed
@@ -63,9 +63,7 @@ export function startKeyDialog(credentials, { role, advice }, changed) {
   });
   forget.addEventListener("click", () => {
     credentials.use(null);
-    dialog.close();
-    showKey();
-    changed(null);
+    location.reload(); // Nothing that was read with the key stays on the screen.
   });
   byId("open-key").addEventListener("click", () => open());
   cancel.addEventListener("click", () => dialog.close());

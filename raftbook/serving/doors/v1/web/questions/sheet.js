@@ -3,7 +3,8 @@
 import { allOf, byId, setText } from "../basics/dom.js";
 import { parseUnits } from "../basics/format.js";
 import { inWords } from "../basics/reasons.js";
-import { fits, readNumber } from "../basics/typed_numbers.js";
+import { ignoreRepeats } from "../basics/repeats.js";
+import { doubtOfPoint, fits, readNumber } from "../basics/typed_numbers.js";
 import { showAmount } from "../trading/funds.js";
 import { farPrice, leastPayoutOf, offerOf } from "./odds.js";
 import { chance, labelOf, money, stateOf } from "./views.js";
@@ -14,7 +15,6 @@ import { chance, labelOf, money, stateOf } from "./views.js";
 
 /** A person needs this long to notice a change. A tap within this time was meant for what was there before. */
 const NOTICE_MS = 600;
-const FINGER_PX = 24;
 /** @type {Record<string, string>} */
 const REASONS = {
   moved: "The odds have changed. Look at the new ones, and try again.",
@@ -89,15 +89,7 @@ export class Sheet {
       if (history.state === "sheet") history.back();
     });
     if (history.state === "sheet") history.back();
-    // The second half of a double tap must not hit a button that has just come under the finger, and trade.
-    let last = { x: 0, y: 0, timeStamp: Number.NEGATIVE_INFINITY };
-    addEventListener("click", (event) => {
-      const isSecond = event.detail > 0 && event.timeStamp - last.timeStamp < NOTICE_MS && Math.hypot(event.x - last.x, event.y - last.y) < FINGER_PX;
-      last = event;
-      if (!isSecond || !(event.target instanceof Element) || event.target.closest("[data-sell], [data-cancel], #bet-send") === null) return;
-      event.preventDefault();
-      event.stopPropagation();
-    }, { capture: true });
+    ignoreRepeats("[data-sell], [data-cancel], #bet-send");
     addEventListener("beforeunload", (event) => this.#isBusy && event.preventDefault());
   }
 
@@ -172,8 +164,9 @@ export class Sheet {
     const have = free < 0n ? `You owe ${showAmount(-free, quote)}, so you cannot bet.` : `You have ${showAmount(free, quote)}.`;
     const typed = this.#form.elements.amount.value.trim();
     if (typed === "" || free < 0n) return { waits, note: have };
-    const { number, units, doubt } = readNumber(typed);
-    const amount = units.every((unit) => fits(unit, quote.name)) ? parseUnits(number ?? "", quote.decimals) : null;
+    const { number, units, doubt: ofComma } = readNumber(typed);
+    const doubt = ofComma ?? doubtOfPoint(number, quote.decimals);
+    const amount = doubt === null && units.every((unit) => fits(unit, quote.name)) ? parseUnits(number ?? "", quote.decimals) : null;
     if (amount === null) return { waits, note: doubt === null ? `Enter an amount in ${quote.name}, such as 10.` : `Write ${doubt.join(" or ")}.` };
     if (amount > free) return { waits, note: `That is too much. ${have}` };
     if (room !== undefined && room < instrument.lot) return { waits, note: REASONS.position_limit };

@@ -162,6 +162,11 @@ export class BalancesView {
       setText(known(shown.querySelector("dt")), totalLabel(worth.unpriced));
       setText(known(shown.querySelector("dd")), `${showValue(worth.value)} ${this.#target}`);
     }
+    const prices = Object.entries(worth?.prices ?? {}).map(([symbol, price]) => `${symbol} ${grouped(price)}`);
+    const note = `Value and profit use the median price of each market's last 100 trades${prices.length === 0 ? "" : `: ${prices.join(" · ")}`}.`;
+    byId("worth").title = note;
+    byId("value-prices").hidden = prices.length === 0;
+    setText(byId("value-prices"), note);
     showProfit(worth);
   }
 }

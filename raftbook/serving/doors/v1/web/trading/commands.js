@@ -5,7 +5,10 @@ import { Lookup } from "../connection/lookup.js";
 import { known } from "../basics/checks.js";
 import { grouped } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
+import { isConfirmed } from "../frame/confirmation.js";
+import { LocalBook } from "../market/book.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
+import { priceWarning } from "./order_estimate.js";
 import { asNo, describe } from "./order_entry.js";
 import { inWords } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
@@ -102,7 +105,7 @@ export class Commands {
   }
 
   /**
-   * Changes price and quantity, texts as typed. Returns whether the exchange accepted that.
+   * Changes price and total quantity, texts as typed. It asks first if the price is far off. Returns whether that was done.
    * @param {V1.Order} order @param {{price: string | null, quantity: string}} typed @param {Instrument | undefined} instrument
    */
   async replace(order, { price, quantity }, instrument) {
@@ -123,6 +126,9 @@ export class Commands {
     /** @type {Command & {quantity: string, price?: string}} */
     const change = { op: "replace", account: order.account, order_id: order.order_id, quantity: instrument.quantity(known(quantityUnits)) };
     if (priceUnits !== null && instrument.price(priceUnits) !== order.price) change.price = instrument.price(priceUnits);
+    const changed = describe({ ...order, ...change }, instrument);
+    const doubt = change.price === undefined ? null : await this.#doubtOfPrice(order, priceUnits, instrument);
+    if (doubt !== null && !(await isConfirmed({ title: "Change to this price?", text: `${changed}. ${doubt}`, yes: "Change anyway", no: "Back" }))) return false;
     const answer = await this.#submit(change, order.symbol, `Change: ${this.#describe(order)}`, null, async (lookup) => {
       const now = await this.#reread(order, lookup);
       /** @param {{quantity: string, price?: string}} terms */
@@ -135,10 +141,24 @@ export class Commands {
       toast("bad", "Not changed", reasonOf(answer.report, order) + warningOf(answer.report));
       return false;
     }
-    const changed = describe({ ...order, ...change }, instrument);
-    if (answer.report.warning === undefined) toast("good", "Changed", changed);
-    else toast("wait", "Changed", `${changed}.${warningOf(answer.report)}`, { stays: true });
+    const { order: now, events, warning } = answer.report;
+    const traded = now ? tradedText(now, events, instrument) : null;
+    toast(warning === undefined ? "good" : "wait", "Changed", `${changed}.${traded === null ? "" : ` So far: ${traded}`}${warningOf(answer.report)}`, { stays: warning !== undefined });
     return true;
+  }
+
+  /**
+   * The ticket's warning for this price, or null. The order may be in a market that the page does not show.
+   * @param {V1.Order} order @param {bigint | null} price @param {Instrument} instrument
+   */
+  async #doubtOfPrice({ symbol, side, order_type: type, stop_price: stop, status }, price, instrument) {
+    if (status === "inactive") return null; // An exit must fit its entry order, and the node checks that.
+    const answer = await this.#api.getSome("/v1/tickers", { symbol }).catch(() => null);
+    const ticker = answer?.document.tickers.find((each) => each.symbol === symbol);
+    if (ticker === undefined) return "The page cannot compare this price with the market now.";
+    const book = new LocalBook(instrument);
+    book.apply({ ...ticker, channel: "book", type: "snapshot", bids: ticker.best_bid && [ticker.best_bid], asks: ticker.best_ask && [ticker.best_ask] });
+    return priceWarning({ side, type, price, stopPrice: stop === undefined ? null : instrument.priceOf(stop) }, instrument, book);
   }
 
   /** @param {NewOrder | V1.Order} order */

@@ -3,7 +3,7 @@
 
 import { known } from "../basics/checks.js";
 import { formatUnits, parseSigned } from "../basics/format.js";
-import { fits, readNumber } from "../basics/typed_numbers.js";
+import { doubtOfPoint, fits, readNumber } from "../basics/typed_numbers.js";
 
 /** @typedef {{decimals: number, allows: (unit: string) => boolean}} Kind */
 
@@ -200,11 +200,13 @@ function quantityKind({ quantityDecimals, goods }) {
 
 /** @param {string} text @param {Kind} kind @param {string} field @param {Errors} errors */
 function checkDecimal(text, { decimals, allows }, field, errors) {
-  const { number, doubt, units } = readNumber(text);
+  const { number, doubt: ofComma, units } = readNumber(text);
+  const doubt = ofComma ?? doubtOfPoint(number, decimals);
   const foreign = units.find((unit) => !allows(unit));
   const value = number === null ? null : parseSigned(number, decimals);
   if (text.trim() === "") errors[field] = "Enter a number";
-  else if (number === null) errors[field] = doubt === null ? "Enter a number such as 12.5" : `This can mean two numbers. Write ${doubt.join(" or ")}`;
+  else if (doubt !== null) errors[field] = `This can mean two numbers. Write ${doubt.join(" or ")}`;
+  else if (number === null) errors[field] = "Enter a number such as 12.5";
   else if (foreign !== undefined) errors[field] = `${foreign} does not fit here. Enter the number without it`;
   else if (value === null) errors[field] = decimals === 0 ? "Whole numbers only" : `At most ${decimals} decimals`;
   else return value;

@@ -40,6 +40,7 @@ export class Ticket {
   /** The chosen time in force of each order type. @type {Map<string, string>} */
   #times = new Map();
   #isReadOnly = false;
+  #hasAccount = true;
   #onSubmit;
 
   /**
@@ -110,6 +111,15 @@ export class Ticket {
   setReadOnly(isReadOnly) {
     this.#isReadOnly = isReadOnly;
     this.renderMarket();
+  }
+
+  /**
+   * Whether the field for the account has a valid name. It acts at once: the click that leaves that field may be on the button.
+   * @param {boolean} hasAccount
+   */
+  setHasAccount(hasAccount) {
+    this.#hasAccount = hasAccount;
+    this.#renderMarket();
   }
 
   /** @param {Side} side */
@@ -337,6 +347,7 @@ export class Ticket {
   /** Why no order can be entered now, or null. */
   #whyClosed() {
     if (this.#isReadOnly) return "Your key cannot trade";
+    if (!this.#hasAccount) return "Correct the account's name";
     return CLOSED_WORDS[this.#book.status ?? this.#instrument.status] ?? null;
   }
 

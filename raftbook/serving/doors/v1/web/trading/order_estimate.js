@@ -70,9 +70,9 @@ function estimateMarket({ side, quantity }, instrument, book) {
 
 /**
  * A buy limit far above the market, or a sell limit far below it.
- * @param {Draft} draft @param {Instrument} instrument @param {LocalBook} book
+ * @param {Omit<Draft, "quantity">} draft @param {Instrument} instrument @param {LocalBook} book
  */
-function priceWarning({ side, type, price, stopPrice }, instrument, book) {
+export function priceWarning({ side, type, price, stopPrice }, instrument, book) {
   if (price === null) return null;
   const best = book.status === "auction" ? null : oppositeOf(side, book).best;
   /** @type {[bigint | null, string]} */

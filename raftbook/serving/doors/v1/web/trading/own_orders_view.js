@@ -12,7 +12,7 @@ import { inWords, timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
  * @property {(order: V1.Order) => Promise<void>} cancel
  * @property {(order: V1.Order, typed: {price: string | null, quantity: string}) => Promise<boolean>} replace
  * @property {() => void} cancelAll
- * @property {() => void} loadEnded
+ * @property {() => void} loadEnded Loads the past orders, if their tab is open.
  * @property {(fill: Fill) => void} saveReceipt
  */
 
@@ -42,7 +42,7 @@ export class OwnOrdersView {
     this.#orders = orders;
     this.#fillsShown = "";
     this.showEnded([]); // Those of another account.
-    if (!byId("ended-orders").hidden) this.#actions.loadEnded();
+    this.#actions.loadEnded();
     this.render();
   }
 
@@ -127,17 +127,21 @@ export class OwnOrdersView {
     const field = (label, value) => element("input", { value, inputmode, "aria-label": `${label} of order ${order.order_id}` });
     // The exchange sets the price of a stop that buys.
     const price = order.price === undefined || order.order_type === "stop" ? null : field("Price", order.price);
-    const quantity = field("Quantity", order.quantity);
+    const quantity = field("Total quantity", order.quantity);
     if (price !== null) row.parts.price.replaceChildren(price);
-    row.parts.quantity.replaceChildren(quantity);
+    row.parts.quantity.replaceChildren(element("small", { class: "soft", title: "With what has been filled" }, "in total "), quantity);
     const leave = () => {
       row.parts.price.replaceChildren();
       row.parts.quantity.replaceChildren();
       this.#offerActions(row, order.order_id);
       this.render();
     };
+    let isSaving = false;
     const save = async () => {
+      if (isSaving) return;
+      isSaving = true;
       const accepted = await this.#actions.replace(order, { price: price?.value ?? null, quantity: quantity.value });
+      isSaving = false;
       if (accepted) leave();
       else (price ?? quantity).focus();
     };
@@ -222,7 +226,7 @@ export class OwnOrdersView {
         tab.tabIndex = tab === chosen ? 0 : -1;
         byId(known(tab.getAttribute("aria-controls"))).hidden = tab !== chosen;
       }
-      if (chosen.id === "tab-ended") this.#actions.loadEnded();
+      this.#actions.loadEnded();
     };
     for (const tab of tabs) {
       tab.addEventListener("click", () => choose(tab));

@@ -1,0 +1,216 @@
+"""A slip of the hand or a second tab costs no money, and the pages show nothing that is untrue."""
+
+# ruff: noqa: F811 (the fixtures are imported)
+
+from __future__ import annotations
+
+import pytest
+from playwright.async_api import Page, expect
+
+import raftbook
+from raftbook.security.signing import format_key
+from tests.browser.test_keys import KEYS, use_key
+from tests.browser.test_page import enter as enter_in_ticket
+from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, send, venue  # noqa: F401
+
+pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
+
+
+def orders_of(url: str, account: str) -> list[tuple[str, str]]:
+    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
+        return [(one["quantity"], one["price"]) for one in client.orders(account=account, consistency="linearizable")]
+
+
+async def trade_as(page: Page, url: str, account: str, symbol: str = "ACME") -> None:
+    await open_with_key(page, f"{url}/#{symbol}", "operator")
+    await page.locator("#connection[data-phase=live]").wait_for()
+    await page.fill("#account", account)
+    await page.press("#account", "Enter")
+    await expect(page.locator("#hint-tick")).to_contain_text("tick")
+
+
+async def test_a_double_click_a_double_tap_or_a_held_enter_places_one_order(venue: str, page: Page):
+    await trade_as(page, venue, "hasty")
+    await page.fill("#ticket-price", "1.00")
+    await page.fill("#ticket-quantity", "1")
+    await page.dblclick("#submit")
+    await page.fill("#ticket-quantity", "2")
+    box = await page.locator("#submit").bounding_box()
+    # A touch screen may report a double tap as two single clicks.
+    taps = "(at) => [0, 5].map((x) => submit.dispatchEvent(new MouseEvent('click', {...at, clientX: at.clientX + x})))"
+    at = {"clientX": box["x"], "clientY": box["y"], "detail": 1, "bubbles": True, "cancelable": True}
+    await page.evaluate(taps, at)
+    await page.fill("#ticket-quantity", "3")
+    for _ in range(5):
+        await page.keyboard.down("Enter")
+    await page.keyboard.up("Enter")
+    await page.fill("#ticket-quantity", "1.000")
+    await expect(page.locator("#error-quantity")).to_have_text("This can mean two numbers. Write 1000 or 1")
+    await enter_in_ticket(page, "buy", "1.00", "4")
+    await expect(page.locator("#last-report")).to_contain_text("In the book Buy 4")
+    assert sorted(orders_of(venue, "hasty")) == [(quantity, "1.00") for quantity in "1234"]
+
+
+async def test_a_double_click_cancels_one_order_and_discarding_a_change_cancels_none(venue: str, page: Page):
+    enter(venue, *(order("tidy", "buy", quantity, "ACME", "1.00") for quantity in "1234"))
+    await trade_as(page, venue, "tidy")
+    rows = page.locator("#order-rows tr")
+    await expect(rows).to_have_count(4)
+    await rows.first.get_by_label("Cancel order").click()
+    await expect(rows).to_have_count(3)
+    await page.mouse.down(click_count=2)  # The next order has moved under the pointer.
+    await page.mouse.up(click_count=2)
+    await rows.nth(1).get_by_label("Change order").click()
+    await rows.nth(1).get_by_label("Total quantity").fill("9")
+    await rows.nth(1).get_by_label("Discard the change").dblclick()
+    await enter_in_ticket(page, "buy", "1.00", "5")  # Its answer follows those of all earlier commands.
+    await expect(page.locator("#last-report")).to_contain_text("In the book")
+    assert sorted(quantity for quantity, _ in orders_of(venue, "tidy")) == ["1", "2", "3", "5"]
+
+
+async def test_a_change_to_a_far_price_asks_first_and_tells_what_has_traded(venue: str, page: Page, tmp_path):
+    enter(venue, order("bidder", "buy", "2", "GADGET", "99.00"), order("changer", "sell", "5", "GADGET", "106.00"))
+    await trade_as(page, venue, "changer")  # The order is in another market than the one that is shown.
+    row, dialog = page.locator("#order-rows tr"), page.locator("#confirm-dialog")
+    await row.get_by_label("Change order").click()
+    await expect(row.locator(".of-quantity")).to_have_text("in total")
+    await row.get_by_label("Price of order").fill("10.5")
+    await page.keyboard.press("Enter")
+    await expect(dialog).to_contain_text("This price is 89.3% below the best bid, 99.00.")
+    await page.screenshot(path=tmp_path / "change.png")
+    await press(dialog, "Back")
+    await row.get_by_label("Price of order").fill("105")
+    await page.keyboard.press("Enter")
+    await expect(row.locator(".of-price")).to_have_text("105.00")
+    assert orders_of(venue, "bidder") == [("2", "99.00")]
+
+    await row.get_by_label("Change order").click()
+    await row.get_by_label("Price of order").fill("50")
+    await page.keyboard.press("Enter")
+    await press(dialog, "Change anyway")
+    await expect(page.locator("#toasts")).to_contain_text("So far: Sold 2 of 5 GADGET at 99.00")
+
+
+async def test_each_tab_keeps_its_account_and_its_key_through_a_reload(venue: str, page: Page):
+    await page.goto(f"{venue}/healthz")
+    remember = "(key) => localStorage.setItem('raftbook.key', key)"
+    await page.evaluate(remember, format_key(KEYS["operator"]))
+    await page.goto(venue)
+    await page.locator("#connection[data-phase=live]").wait_for()
+    await page.fill("#account", "bob")
+    await page.press("#account", "Enter")
+    other = await page.context.new_page()
+    await other.goto(f"{venue}/#account=alice&key={format_key(KEYS['trader'])}")
+    await press(other, "Remember")
+    await expect(other.locator("#account")).to_have_value("alice")
+    for tab, account in ((page, "bob"), (other, "alice")):
+        await tab.reload()
+        await tab.locator("#connection[data-phase=live]").wait_for()
+        await expect(tab.locator("#account")).to_have_value(account)
+
+
+async def test_after_an_invalid_account_name_no_order_is_sent_for_the_previous_account(venue: str, page: Page):
+    await trade_as(page, venue, "previous")
+    await page.fill("#ticket-price", "1.00")
+    await page.fill("#ticket-quantity", "1")
+    await page.fill("#account", "Ann Lee")
+    await page.click("#submit")
+    await expect(page.locator("#submit")).to_have_text("Correct the account's name")
+    await expect(page.locator("#account")).to_have_value("Ann Lee")
+    await page.fill("#account", "ann.lee")
+    await page.press("#account", "Enter")
+    await page.click("#submit")
+    await expect(page.locator("#last-report")).to_contain_text("In the book")
+    assert (orders_of(venue, "previous"), orders_of(venue, "ann.lee")) == ([], [("1", "1.00")])
+
+
+async def test_the_balances_name_the_median_price_behind_the_value(venue: str, page: Page, tmp_path):
+    enter(venue, deposit("holder", "1000", "m"), deposit("miner", "9", "m") | {"asset": "COIN"})
+    for quantity, price in (("3", "10.00"), ("1", "30.00")):
+        enter(venue, *(order(*who, quantity, "COINUSD", price) for who in (("miner", "sell"), ("holder", "buy"))))
+    await trade_as(page, venue, "holder", "COINUSD")
+    await page.click("#tab-balances")
+    await expect(page.locator("#quote-last")).to_have_text("30.00")
+    await expect(page.locator("#balance-rows tr", has_text="COIN").locator("td").last).to_have_text("40.00")
+    note = "Value and profit use the median price of each market's last 100 trades: COINUSD 10.00."
+    await expect(page.locator("#value-prices")).to_have_text(note)
+    await expect(page.locator("#worth")).to_have_attribute("title", note)
+    await page.screenshot(path=tmp_path / "median.png")
+
+    await expect(page.locator("#stat-high")).to_have_text("30.00")
+    with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
+        client.correct_trade(client.trades("COINUSD")[-1]["trade_id"], explanation="A typo")
+    await expect(page.locator("#stat-high")).to_have_text("10.00")
+
+
+async def test_a_deposit_refuses_an_unclear_amount_asks_about_a_near_name_and_confirms_what_was_booked(
+    venue: str, page: Page
+):
+    enter(venue, {"op": "add_asset", "asset": "EUR", "decimals": 2}, deposit("margaret", "1", "first"))
+    await open_with_key(page, f"{venue}/admin#accounts", "operator")
+    await press(page, "New deposit")
+    await page.select_option("[name=asset]", "EUR")
+    form = await fill(page, account="margaret", amount="1.000")
+    await press(form, "Deposit")
+    await expect(form).to_contain_text("1.000 can mean two numbers. Write 1000 or 1.")
+    await fill(page, account="margret", amount="1000")
+    await press(form, "Deposit")
+    await expect(form).to_contain_text("has not seen the account margret; did you mean margaret")
+    await send(page, "Deposit", account="margaret")
+    await expect(page.locator("#toasts")).to_contain_text("1,000.00 EUR deposited for margaret")
+
+    await press(page, "New deposit")
+    await page.select_option("[name=asset]", "USD")  # It has six decimals.
+    form = await fill(page, account="margret", amount="1.000")
+    await press(form, "Deposit")
+    await send(page, "Deposit anyway")
+    await expect(page.locator("#toasts")).to_contain_text("1.00 USD deposited for margret")
+
+
+async def test_yes_and_no_cannot_both_win_and_several_winners_are_said_to_share(venue: str, page: Page):
+    question = {"op": "add_question", "title": "Well?", "quote_asset": "USD"}
+    enter(venue, question | {"question": "SNOW"}, question | {"question": "RACE", "answers": ["ANN", "BEN", "CAT"]})
+    await open_with_key(page, f"{venue}/admin", "operator")
+    for symbol, answers, words in (
+        ("SNOW", ("Yes", "No"), "Yes and No cannot both win. Choose one, or Void to pay each side half."),
+        ("RACE-ANN", ("ANN", "BEN"), "The 2 winners share the payout equally."),
+    ):
+        await page.goto(f"{venue}/admin#settle/{symbol}")
+        await expect(page.locator("#view")).to_contain_text(f"{symbol}: ")
+        await press(page, "Choose the winner")
+        form = page.locator("dialog.asking")
+        for answer in answers:
+            await form.get_by_label(answer, exact=True).check()
+        await press(form, "Preview")
+        await expect(form).to_contain_text(words)
+        await press(form, "Close")
+
+
+async def test_removing_the_key_clears_the_screen_and_ends_the_requests(venue: str, page: Page):
+    enter(venue, deposit("alice", "777", "secret"))
+    await page.clock.install()
+    await page.goto(venue)
+    await use_key(page, format_key(KEYS["trader"]))
+    await expect(page.locator("#balance-rows")).to_contain_text("777")
+    await page.click("#open-key")
+    async with page.expect_event("load"):
+        await page.click("#key-forget")
+    await expect(page.locator("#connection")).to_have_attribute("data-phase", "locked")
+    assert "777" not in await page.locator("body").text_content()
+    asked = []
+    page.on("request", lambda request: asked.append(request.url))
+    for _ in range(20):
+        await page.clock.run_for(1_000)
+        await page.evaluate("fetch('/healthz').then(() => null)")  # Earlier requests have time for their answers.
+    paths = [url for url in asked if "/v1/" in url]
+    assert len(paths) == len(set(paths))
+    await use_key(page, format_key(KEYS["trader"]))
+    await expect(page.locator("#balance-rows")).to_contain_text("777")
+
+
+async def test_past_orders_follow_while_their_tab_is_open(venue: str, page: Page):
+    await trade_as(page, venue, "watcher")
+    await page.click("#tab-ended")
+    for count in (1, 2):
+        enter(venue, order("watcher", "buy", "1", "ACME", "1.00"), {"op": "cancel_all", "account": "watcher"})
+        await expect(page.locator("#ended-rows tr")).to_have_count(count)
