@@ -198,8 +198,7 @@ class Copier:
             if problem.code != "no_such_endpoint":
                 raise
             raise WrongHistoryError(
-                f"{self._client.url} cannot be followed; give the address of a node, not of a gateway, and upgrade "
-                "the nodes to this release"
+                f"{self._client.url} cannot be followed; give the address of a node, not of a gateway"
             ) from problem
 
     def _check_origin(self, position: Position, answer: Answer) -> None:

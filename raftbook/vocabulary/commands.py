@@ -503,7 +503,7 @@ class SetAccountLimits(NamedTuple):
 class AddQuestion(NamedTuple):
     """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER.
 
-    From feature level 7 on, answers are free text. Without any, it is a yes/no question: one contract named QUESTION.
+    Answers are free text. Without any, it is a yes/no question: one contract named QUESTION.
     """
 
     question: Question

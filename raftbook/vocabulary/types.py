@@ -160,11 +160,6 @@ RESUME_LEVEL: Final = 5
 REPORT_POOLS_LEVEL: Final = 5
 """From this feature level on, unsent reports have their own pool, and idle sessions can be evicted for new ones."""
 
-NOTE_ROUTE_LEVEL: Final = 5
-"""From this feature level on, the logged note of a refused FIX request may hold the request's routing fields.
-
-So any node can repeat those fields in its answer.
-"""
 
 SIGNING_LEVEL: Final = 5
 """From this feature level on, nodes register their signing keys, and sign receipts and the list of voters."""

@@ -34,7 +34,7 @@ class Connection:
 
     home = None
     pieces = 0
-    is_binary = merges_at_once = False
+    is_binary = False
     message_bytes = 0
     accepts_guard = True
 

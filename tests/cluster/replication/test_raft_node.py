@@ -563,6 +563,6 @@ def test_acknowledgements_sent_before_a_follower_reconnected_do_not_count():
             return leader.raft.commit_index
 
         assert commit_index_after_reply_of(first) < index
-        leader.raft.connected(first.node_id, first.hello(leader))
+        leader.raft.connected(first.node_id, first.hello())
         assert commit_index_after_reply_of(second) < index
         assert commit_index_after_reply_of(first) == index

@@ -172,9 +172,9 @@ class AccountValue(TypedDict):
 
     `profit` is the gain over keeping the deposits and transfers, or null if it is unknown. `profit_note` explains it.
     With `settled`, contracts count towards it only once they have a result. `ranking_open` says whether every key may
-    read the ranking. Nodes before 0.12.0 send none of these four.
+    read the ranking.
 
-    Since 0.13.0, `omits_contracts` says whether `settled` leaves out any of this account's trades.
+    `omits_contracts` says whether `settled` leaves out any of this account's trades.
     `prices` has the median price of each market that was used. Nodes of 0.13.0 lack it, and may send a `warning`.
     """
 

@@ -2,8 +2,8 @@
 
     python -m tests.system.chaos.programs --seeds 1-200
     python -m tests.system.chaos.programs --seeds 7 --story          one seed again, with its program
-    python -m tests.system.chaos.programs --seeds 7 --release 0.7.0  with the client and the instance of that release
-    python -m tests.system.chaos.programs --cases                    fixed programs, beside the earlier releases
+    python -m tests.system.chaos.programs --seeds 7 --release last   with the client and the instance of that release
+    python -m tests.system.chaos.programs --cases                    fixed programs, beside the last release
 
 The exit code is 0 if nothing was violated. A round with a violation leaves its folder behind. A seed always draws the
 same program, but the timing is the machine's. So a rare fault may need the seed more than once.
@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftbook.trials.processes.local_cluster import run_until_ended
-from tests.support.earlier_release import WITH_LEVEL_7, WITH_LEVEL_8, install_earlier_release
+from tests.support.earlier_release import LAST_RELEASE, install_earlier_release
 from tests.system.chaos.__main__ import seeds_of
 from tests.system.chaos.programs.life import play_round
 from tests.system.chaos.programs.plans import CASES, draw_program
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from tests.system.chaos.programs.plans import Program
 
-RELEASES: Final = {"0.6.0": WITH_LEVEL_7, "0.7.0": WITH_LEVEL_8}
+RELEASES: Final = {"last": LAST_RELEASE}
 PROGRAMS_PER_ROUND: Final = 30
 LANES: Final = 6
 """Programs that run at the same time. They mostly wait."""
@@ -44,7 +44,7 @@ def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.system.chaos.programs", description=__doc__.split("\n")[0])
     chosen = parser.add_mutually_exclusive_group()
     chosen.add_argument("--seeds", type=seeds_of, default=[1], help="such as 7, or 1-20, or 3,5,9-12")
-    chosen.add_argument("--cases", action="store_true", help="compare fixed programs with the earlier releases")
+    chosen.add_argument("--cases", action="store_true", help="compare fixed programs with the last release")
     parser.add_argument("--count", type=int, default=1, help="play this many seeds from each given one on")
     parser.add_argument("--release", choices=RELEASES, help="play the seeds with the client of this release")
     parser.add_argument("--story", action="store_true", help="print each program, and what it did")

@@ -44,12 +44,11 @@ def test_the_client_passes_all_checks_in_randomly_generated_programs():
 
 @pytest.mark.long
 @pytest.mark.timeout(LONG_DEADLINE_S)
-def test_the_current_client_passes_each_fixed_case_that_an_earlier_release_passes():
+def test_the_current_client_passes_each_fixed_case_that_the_last_release_passes():
     ended = played("--cases")
     assert ended.returncode == 0
     table = {name: results for name, *results in map(str.split, ended.stdout.splitlines()[-len(CASES) :])}
-    assert table["every-way"][-1] == "ok"
-    assert table["forked-workers"][1:] == ["FAILS", "ok"], "the test must find this known fault of 0.7.0"
+    assert table["every-way"] == table["forked-workers"] == ["ok", "ok"]
 
 
 def order(name):

@@ -1,7 +1,7 @@
 """Encodes a refused request as a short ASCII string (a "note") for the Raft log, so that any node can report it.
 
-The values are separated by SOH, with backslash escapes for all but printable ASCII. Long values are cut. If the
-cluster's feature level is at least NOTE_ROUTE_LEVEL, routing fields such as OnBehalfOfCompID may come first.
+The values are separated by SOH, with backslash escapes for all but printable ASCII. Long values are cut. Routing
+fields such as OnBehalfOfCompID may come first.
 """
 
 from __future__ import annotations

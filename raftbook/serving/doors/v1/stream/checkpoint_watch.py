@@ -89,7 +89,7 @@ class CheckpointWatch:
         return note if len({one.name for one in note.signatures}) >= voters.majority else None
 
     async def _ask(self, name: str, question: SigningQuestion, voters: Voters) -> Note | None:
-        """Returns a voter's verified note, or None if the voter times out or refuses. Releases before 0.7.0 refuse."""
+        """Returns a voter's verified note, or None if the voter times out or refuses."""
         with suppress(RaftbookError):
             answer = await self._service.peer_signatures.ask(name, question, timeout_s=2 * WAIT_S)
             return voters.verified(Note.parse(answer.body))
