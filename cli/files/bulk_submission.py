@@ -296,7 +296,7 @@ class BulkSubmission:
         if command.document["op"] in ("new_list", "replace") and report["status"] == "accepted":
             tell_warning(report, command.line)  # Print it now: the summary and the exit code omit it.
         if report.get("reason") == Reason.UNKNOWN_SYMBOL.value:
-            self._unknown_symbols.setdefault(str(report["events"][0]["symbol"]))
+            self._unknown_symbols.setdefault(str(value_of_field(command.document.get("symbol"))))
 
     def _answer(self, report: Json) -> None:
         self.counts[report["status"]] += 1
