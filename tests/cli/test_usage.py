@@ -17,8 +17,10 @@ from cli.common import options
 from cli.main import app
 from cli.root_group import read_values_plainly
 from raftbook import __version__
+from raftbook.security.signing import format_key
 from tests.cli.command_line import environment
 from tests.cli.served_node import served_node
+from tests.support.keyed_venue import ALICE
 from tests.tiers import needs_linux
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
@@ -141,6 +143,14 @@ class TestImports:
             modules = self.loaded_by(*BUY, "--quantity", "1", "--price", "1", "--url", url)
         assert "raftbook.client.client" in modules
         assert {*HEAVY_MODULES} & {*modules} == set()
+
+    @pytest.mark.parametrize("encoding", ["ascii", "utf-16"])
+    def test_a_key_file_is_read_without_chardet(self, tmp_path, encoding):
+        (tmp_path / "key").touch(0o600)
+        (tmp_path / "key").write_text(format_key(ALICE), encoding)
+        with served_node() as url:
+            modules = self.loaded_by("instruments", "--api-key", f"@{tmp_path / 'key'}", "--url", url)
+        assert "chardet" not in modules
 
 
 class TestWrongUsage:
