@@ -31,12 +31,11 @@ class MemberSettings(NamedTuple):
 
     `founding_commands` are the encoded commands that the first leader of a new cluster logs before any submission.
 
-    `founders` are the commands that add the configured nodes. The leader first raises the feature level to the newest,
-    then logs `founders`, and then `founding_commands`. If a peer does not know that level, the cluster begins at level
-    1, like a cluster from before feature levels. The leader then adds the nodes once the level has been raised.
+    `founders` are the commands that add the configured nodes. The leader first raises the feature level to the highest
+    that it and its peers know, then logs `founders`, `founding_commands` and `founding_limits`. At level 1, it logs
+    only `founding_commands`, and adds the nodes once the level has been raised.
 
-    `founding_limits` set the limits of accounts. They are logged last, and only if the cluster begins at the newest
-    level. Otherwise `raftbook cluster upgrade` sets them.
+    `founding_limits` set the limits of accounts.
 
     A snapshot is due in any of these cases:
      - `snapshot_entries` entries have been applied. The first snapshot comes sooner, to stagger the members.

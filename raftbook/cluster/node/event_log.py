@@ -134,8 +134,8 @@ def _is_news(told_s: float | None, now_s: float) -> bool:
 def log_refused_configuration(result: EntryResult) -> None:
     """Warn if this entry refused commands of the configuration. Call it for each entry.
 
-    That happens if a peer ran an older release when the cluster was founded. The cluster then starts at a feature level
-    that does not support money.
+    That happens if a peer ran an older release when the cluster was founded. The cluster then starts at that
+    release's feature level.
     """
     if not result.runs or result.runs[0].origin != CONFIGURATION_ORIGIN:
         return

@@ -171,7 +171,7 @@ export class BalancesView {
   }
 }
 
-/** Older nodes send no profit, or no `omits_contracts`. @param {V1.AccountValue | null} worth */
+/** @param {V1.AccountValue | null} worth */
 function showProfit(worth) {
   for (const shown of allOf(".profit, #profit-about")) shown.hidden = worth?.profit === undefined;
   if (worth?.profit === undefined) return;
@@ -180,7 +180,7 @@ function showProfit(worth) {
   for (const shown of allOf(".profit")) {
     const figure = known(shown.querySelector("dd"));
     shown.title = note;
-    setText(known(shown.querySelector("dt")), (worth.omits_contracts ?? worth.settled) ? "Profit, settled only" : "Profit");
+    setText(known(shown.querySelector("dt")), worth.omits_contracts ? "Profit, settled only" : "Profit");
     setText(figure, profit === null ? "unknown" : `${sign}${showValue(profit.replace("-", ""))} ${asset}`);
     figure.className = colour;
   }
