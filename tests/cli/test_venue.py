@@ -176,11 +176,19 @@ def test_match_runs_a_schedule_and_pays_a_contract():
     assert "alice got 1000.00 USD, profit 40.00" in told
 
 
+def _without_all(options):
+    assert not options.get("include_ended")
+    return options
+
+
 @pytest.mark.wide
 def test_commands_find_an_ended_instrument_without_listing_all_instruments(run, monkeypatch):
     run("instrument add OLD,price_decimals=2,quantity_decimals=0,quote_asset=USD,floor_price=-5,cap_price=5")
     run("submit --side buy --quantity 1 --symbol OLD --price -1 --account alice --client-order-id old")
-    monkeypatch.delattr(RaftbookClient, "_read_all")
+    instruments = RaftbookClient.instruments
+    monkeypatch.setattr(
+        RaftbookClient, "instruments", lambda *given, **named: instruments(*given, **_without_all(named))
+    )
     run("instrument status OLD ended --yes")
     assert '"ended"' in run("instruments --symbol OLD").stdout
     assert "OLD" not in run("account show alice --ended 0").stdout

@@ -56,14 +56,14 @@ async def test_a_canceled_feed_leaves_no_socket_and_no_task(client, use, times):
         if not await cancel_after(iterations, use(client), times=times):
             break
         await asyncio.sleep(0.01)
-        assert (held(), client._http.streams) == (before, set()), iterations
+        assert (held(), client._connection.http.streams) == (before, set()), iterations
 
 
 @pytest.mark.wide
 @pytest.mark.real_loop
 async def test_canceling_a_tls_handshake_at_any_point_leaves_no_socket_registered_in_the_event_loop(tmp_path):
     async def connect():
-        await (await client._streams().connect(url)).close()
+        await (await client._connection.streams().connect(url)).close()
 
     make_certificates(tmp_path / "ours", ["n1"])
     async with serve(lambda one: one.wait_closed(), "127.0.0.1", 0, ssl=context_of(tmp_path, "ours/n1")) as server:
@@ -79,7 +79,7 @@ async def test_canceling_a_tls_handshake_at_any_point_leaves_no_socket_registere
 
 async def test_a_canceled_book_ends_its_subscription_on_a_shared_connection(client):
     async with client.local_book("ACME", level=3):
-        [connection] = client._feed_pools.get()._connections
+        [connection] = client._connection.feed_pools.get()._connections
         for iterations in itertools.count():
             if not await cancel_after(iterations, use_book(client)):
                 break
@@ -88,7 +88,7 @@ async def test_a_canceled_book_ends_its_subscription_on_a_shared_connection(clie
 
 
 async def test_a_canceled_close_drops_the_connection_to_a_silent_node(client, nodes):
-    connection = await client._streams().open()
+    connection = await client._connection.streams().open()
     with silenced(client, nodes.first):
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(connection.close(), 0.1)
@@ -96,7 +96,7 @@ async def test_a_canceled_close_drops_the_connection_to_a_silent_node(client, no
 
 
 async def test_closing_a_websocket_does_not_hang_if_the_node_stops_reading(client, nodes):
-    connection = await client._streams().open()
+    connection = await client._connection.streams().open()
     nodes.link.hang()
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(connection.send({"op": "x" * 1_000_000}), 1)
@@ -122,7 +122,7 @@ async def test_a_feed_still_raises_its_subscription_error_after_a_read_was_cance
 def test_a_canceled_close_still_ends_subscriptions_of_an_in_memory_exchange():
     async def cancel_each_close(client):
         for iterations in range(4):
-            connection = await client._streams().open()
+            connection = await client._connection.streams().open()
             await connection.send({"op": "subscribe", "channel": "orders", "account": "alice"})
             visit = connection._conversation._visit
             assert visit.subscriptions

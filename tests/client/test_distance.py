@@ -82,7 +82,7 @@ async def test_a_cancel_does_not_overtake_an_order_pending_at_another_node(leade
         async with client.session() as session:
             await session.submit(CANCEL_ALL)
     else:
-        client._nodes.move_on(client.url)
+        client._connection.nodes.move_on(client.url)
         assert [report async for report in client.pipeline([CANCEL_ALL])]
 
     await asyncio.sleep(4)

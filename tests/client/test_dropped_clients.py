@@ -20,7 +20,7 @@ class Dropped:
     """Observes a client without keeping it alive."""
 
     def __init__(self, client):
-        self.runner, self.http = weakref.ref(client._runner), client._original._http
+        self.runner, self.http = weakref.ref(client._runner), client._original._connection.http
         self.thread, self.loop = client._runner._thread, client._runner._loop
 
     def check_end(self):

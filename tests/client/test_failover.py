@@ -33,7 +33,7 @@ async def test_the_client_refreshes_its_node_list_after_a_failure(nodes):
         await client.book("ACME")
         assert client.urls == nodes.urls[::-1]
         nodes.service.execute(AddNode("n1", "moved:7101", "moved:8101"))
-        client._nodes.move_on(nodes.second)
+        client._connection.nodes.move_on(nodes.second)
         nodes.kill_first()
         await client.book("ACME")
         assert client.urls == (nodes.second, "http://moved:8101")
@@ -117,7 +117,7 @@ async def test_history_paging_continues_only_at_a_node_that_has_caught_up(laggin
     await client.submit_many([new("s", side="sell", account="bob", quantity="9"), new("a1", quantity="1")])
     first.disconnect("n1")
     lagging = client.url
-    client._nodes.move_on(lagging)
+    client._connection.nodes.move_on(lagging)
     await client.submit(new("a2", quantity="1"))
 
     async def is_behind(index, *, timeout_s):
@@ -127,7 +127,7 @@ async def test_history_paging_continues_only_at_a_node_that_has_caught_up(laggin
     trade_ids = []
     async for page in client.history("trades"):
         trade_ids += [trade["trade_id"] for trade in page]
-        client._nodes.stay_with(lagging)
+        client._connection.nodes.stay_with(lagging)
     assert (trade_ids, first.state.index < second.state.index) == ([1, 2], True)
 
 
@@ -316,7 +316,7 @@ async def test_pipelined_commands_do_not_expire_when_the_report_consumer_blocks_
     async for _, report in client.pipeline(numbered(40), window=10, batch=5):
         assert report["status"] == "accepted"
         nodes.service.pass_time(2 * 10**9)
-        client._http.clock.has_passed(nodes.service.log_time_now)
+        client._connection.http.clock.has_passed(nodes.service.log_time_now)
 
 
 @pytest.mark.usefixtures("without_stamps")

@@ -75,9 +75,9 @@ async def test_a_feed_that_is_closed_ends(client, nodes):
 async def test_closing_a_client_closes_its_open_feeds(nodes):
     client = RaftbookClient(nodes.second)
     await taken(client.feed("book", "ACME"), 1)
-    (connection,) = client._http.streams
+    (connection,) = client._connection.http.streams
     await client.aclose()
-    assert not client._http.streams
+    assert not client._connection.http.streams
     assert connection._websocket.close_code == 1000
 
 
@@ -91,7 +91,7 @@ async def test_closing_a_client_ends_a_waiting_feed_read(nodes):
     with pytest.raises(StopAsyncIteration):
         await following
     assert feed.url is None
-    assert not client._http.streams
+    assert not client._connection.http.streams
 
 
 @pytest.mark.wide
@@ -101,10 +101,10 @@ async def test_an_idle_feed_survives_repeated_disconnects(client, nodes):
     await taken(feed, 1)
     following = asyncio.ensure_future(anext(feed))
     for _ in range(2):
-        (connection,) = client._http.streams
+        (connection,) = client._connection.http.streams
         await asyncio.sleep(2 * feed_module.RECONNECT_TIMEOUT_S)
         await connection._websocket.close()
-        while client._http.streams <= {connection}:
+        while client._connection.http.streams <= {connection}:
             assert not following.done(), "it gave up"
             await asyncio.sleep(0.01)
     await client.submit(new("a1"))

@@ -61,7 +61,7 @@ async def test_books_that_load_slowly_still_share_a_connection(client, far):
     async with far.local_book("ACME", level=3) as deep:
         assert deep.stale_since is not None
         async with far.local_book("ACME"):
-            assert len(far._http.streams) == 1
+            assert len(far._connection.http.streams) == 1
         await deep.wait_until(lambda book: book.stale_since is None)
 
 
@@ -135,7 +135,7 @@ async def test_a_blocked_event_loop_does_not_cause_a_false_ping_timeout(far):
 
 
 async def test_a_program_that_blocks_its_loop_during_the_handshake_gets_its_connection(far):
-    opening = asyncio.create_task(far._streams().connect(far.url))
+    opening = asyncio.create_task(far._connection.streams().connect(far.url))
     await asyncio.sleep(0.01)
     assert not opening.done()
     virtual_loop().stand_still(6)

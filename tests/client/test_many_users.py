@@ -64,7 +64,7 @@ async def test_an_unknown_outcome_makes_only_the_views_of_its_accounts_stale(cli
 def test_an_unknown_outcome_of_another_account_does_not_pause_a_guard():
     with raftbook.in_memory("single", account="amy") as exchange:
         exchange.submit(BID)
-        exchange._original._http.outcomes.doubt(None, 2**62, BID | {"account": "ben"})
+        exchange._original._connection.http.outcomes.doubt(None, 2**62, BID | {"account": "ben"})
         views = islice(exchange.watch(cancel_after_s=8), 30)
         assert {(len(view.orders), view.is_stale) for view in views} == {(1, False)}
 
@@ -123,7 +123,7 @@ async def test_an_idle_loop_wakes_when_its_view_turns_stale_and_when_it_is_curre
         if cause == "cut off":
             nodes.views[0].stale_since = nodes.views[1].stale_since = 1
         else:
-            client._http.outcomes.doubt(None, client.log_time_now + 10**9)
+            client._connection.http.outcomes.doubt(None, client.log_time_now + 10**9)
         assert (await anext(views)).is_stale
         nodes.views[0].stale_since = nodes.views[1].stale_since = None
         nodes.service.pass_time(2 * 10**9)
@@ -166,7 +166,7 @@ async def test_a_current_view_has_the_money_of_a_transfer_to_its_account(client)
     async with aclosing(client.watch(account="ben", money=True)) as views:
         await current(views)
         report = await client.submit({"op": "transfer", "to_account": "ben", **MONEY, "reference": "gift"})
-        (state,) = client._http.outcomes.listeners["ben"]
+        (state,) = client._connection.http.outcomes.listeners["ben"]
         assert state.money["balances"].due_index == report["log_index"]
         assert [one["balance"] for one in (await current(views)).balances] == ["1"]
 

@@ -7,7 +7,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from raftbook.client.client import LEARN_AGAIN_S
+from raftbook.client.connection import LEARN_AGAIN_S
 from raftbook.formats.json import command_from_fields
 from tests.client.commands import new
 
@@ -16,8 +16,8 @@ URL = "http://127.0.0.1:8103"
 
 
 def requests_of(client):
-    fetch, paths = client._http._fetch, []
-    client._http._fetch = lambda url, request: paths.append(request.url.path) or fetch(url, request)
+    fetch, paths = client._connection.http._fetch, []
+    client._connection.http._fetch = lambda url, request: paths.append(request.url.path) or fetch(url, request)
     return paths
 
 
@@ -41,7 +41,7 @@ async def test_each_part_of_a_client_notices_a_new_node_with_one_request(client,
 
 async def test_the_clients_of_a_crowded_node_ask_later(client, nodes, add_node):
     async with client.session():
-        client._http.crowded.add(nodes.first)
+        client._connection.http.crowded.add(nodes.first)
         add_node()
         await asyncio.sleep(LEARN_AGAIN_S[0])
         assert URL not in client.urls

@@ -169,7 +169,7 @@ def test_the_error_for_a_damaged_key_file_does_not_quote_it(text):
 
 async def in_calls(client, commands):
     """Concurrent requests may overtake each other on the network, so only one call gets a slot at a time."""
-    client._pending.slots.get().window = Window(1)
+    client._connection.pending.slots.get().window = Window(1)
     return await asyncio.gather(*map(client.submit, commands))
 
 

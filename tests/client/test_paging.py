@@ -9,8 +9,7 @@ from typer.testing import CliRunner
 
 import raftbook
 from cli.main import app
-from raftbook.client import IncompleteWarning, paging
-from raftbook.client import client as client_module
+from raftbook.client import IncompleteWarning, paging, reads
 from raftbook.errors import ProblemError
 from raftbook.serving.doors.v1.http.market import MAX_BOOK_DEPTH, MAX_BOOK_ORDERS
 from tests.client.commands import new
@@ -79,13 +78,13 @@ def test_a_query_with_a_limit_returns_the_newest_rows_by_default(exchange):
 
 
 def test_closed_orders_are_fetched_across_pages(exchange, monkeypatch):
-    monkeypatch.setattr(client_module, "ORDERS_PER_PAGE", 5)
+    monkeypatch.setattr(reads, "ORDERS_PER_PAGE", 5)
     assert len(exchange.orders(status="closed")) == 32
 
 
 async def test_reading_all_rows_warns_if_the_history_has_a_gap(client):
     async def ask(read, **parameters):
-        answer = await client._read("/v1/trades/ACME", read, **parameters)
+        answer = await client._connection.read("/v1/trades/ACME", read, **parameters)
         answer.headers["Raftbook-Complete-From"] = "7"
         return answer
 
@@ -96,17 +95,17 @@ async def test_reading_all_rows_warns_if_the_history_has_a_gap(client):
 @pytest.mark.parametrize("limit", [None, "all"])
 async def test_candles_report_the_time_from_which_they_are_complete(client, limit):
     async def ask(read, **parameters):
-        answer = await client._read("/v1/candles/ACME", read, **parameters)
+        answer = await client._connection.read("/v1/candles/ACME", read, **parameters)
         answer.document["known_from"] = 7
         return answer
 
     assert (await client.candles("ACME", limit=limit)).known_from is None
-    assert (await paging.candles(ask, {}, limit, partial(client._read, "/v1/trades/ACME"))).known_from == 7
+    assert (await paging.candles(ask, {}, limit, partial(client._connection.read, "/v1/trades/ACME"))).known_from == 7
 
 
 async def test_a_book_truncated_at_the_default_depth_warns(client, monkeypatch):
-    assert client_module.DEFAULT_DEPTHS == {2: MAX_BOOK_DEPTH, 3: MAX_BOOK_ORDERS}
-    monkeypatch.setitem(client_module.DEFAULT_DEPTHS, 2, 1)
+    assert reads.DEFAULT_DEPTHS == {2: MAX_BOOK_DEPTH, 3: MAX_BOOK_ORDERS}
+    monkeypatch.setitem(reads.DEFAULT_DEPTHS, 2, 1)
     await client.submit(new("a0"))
     (await client.book("ACME", depth=1)).to_pandas()
     with pytest.warns(IncompleteWarning, match="default depth"):
@@ -118,7 +117,7 @@ async def test_a_full_depth_book_has_the_same_format_as_a_limited_book(client, s
     await client.set_status("ACME", status)
     await client.submit_many([new("a0"), new("a1"), new("a2"), new("b0", side="sell", account="bob")])
     whole = [await client.book("ACME", level=level) for level in (2, 3)]
-    monkeypatch.setattr(client_module, "DEFAULT_DEPTHS", {2: 1, 3: 1})
+    monkeypatch.setattr(reads, "DEFAULT_DEPTHS", {2: 1, 3: 1})
     monkeypatch.setattr("raftbook.serving.doors.v1.http.market.MAX_BOOK_ORDERS", 1)
     assert [await client.book("ACME", level=level, depth="all") for level in (2, 3)] == whole
 
@@ -133,7 +132,7 @@ async def test_a_whole_book_comes_from_another_node_if_the_first_dies_midway(cli
         return at(url)
 
     monkeypatch.setattr(client, "at", after_a_death)
-    monkeypatch.setattr(client_module, "DEFAULT_DEPTHS", {3: 1})
+    monkeypatch.setattr(reads, "DEFAULT_DEPTHS", {3: 1})
     monkeypatch.setattr("raftbook.serving.doors.v1.http.market.MAX_BOOK_ORDERS", 1)
     assert (await client.book("ACME", level=3, depth="all"), client.url) == (whole, nodes.second)
 

@@ -63,7 +63,7 @@ async def test_requests_and_websockets_go_through_the_proxy_with_tls_and_a_key(t
         assert (await client.submit(new("a1")))["status"] == "accepted"
         assert (await session.submit(new("a2")))["status"] == "accepted"
         assert len((await first_of(client.own_orders("alice")))["orders"]) == 2
-        peers = {stream._websocket.remote_address for stream in client._http.streams}
+        peers = {stream._websocket.remote_address for stream in client._connection.http.streams}
         assert {f"{host}:{port}" for host, port in peers} == {tinyproxy}
         assert "status 407, so give a valid login" in await failure_at(url, proxy=f"http://{tinyproxy}", **options)
         async with RaftbookClient(url, proxy=f"http://ann:wrong@{tinyproxy}", **options) as mistaken:

@@ -201,13 +201,13 @@ async def test_a_feed_outlasts_the_same_fault_again_and_again(venue, client, boo
         await asyncio.sleep(12)
         assert (book.url, book.resumptions, book.stale_since, len(book.bids)) == (venue.urls[0], 0, None, count)
     async with client.local_book("ACME", level=3):
-        assert len(client._http.streams) == 1, "a new feed shares the connection"
+        assert len(client._connection.http.streams) == 1, "a new feed shares the connection"
 
 
 @pytest.mark.parametrize("fault", LEAVES_WITHIN_S)
 async def test_a_feed_stops_probing_other_nodes_each_time_that_a_fault_ends(venue, client, book, fault):
     venue.second.ready = False
-    with patch.object(client._http, "ask_ready", wraps=client._http.ask_ready) as probe:
+    with patch.object(client._connection.http, "ask_ready", wraps=client._connection.http.ask_ready) as probe:
         for _ in range(2):
             await lasting(getattr(venue.link, fault), 6)
             await asyncio.sleep(4)

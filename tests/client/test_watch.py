@@ -131,7 +131,7 @@ def test_the_dead_mans_switch_cancels_orders_when_the_program_stops_iterating_ov
 
 def test_a_watch_stops_renewing_the_dead_mans_switch_if_an_outcome_stays_unknown_for_too_long(exchange, caplog):
     exchange.submit(BID)
-    exchange._original._http.outcomes.doubt(None, 2**62)
+    exchange._original._connection.http.outcomes.doubt(None, 2**62)
     views = exchange.watch(cancel_after_s=8)
     assert {(len(view.orders), view.is_stale) for view in islice(views, 12)} == {(1, True)}
     assert [len(view.orders) for view in islice(views, 6)][-1] == 0
@@ -140,7 +140,7 @@ def test_a_watch_stops_renewing_the_dead_mans_switch_if_an_outcome_stays_unknown
 
 def test_consecutive_short_unknown_outcomes_do_not_stop_cancel_after_renewals(exchange):
     exchange.submit(BID)
-    views, http = exchange.watch(cancel_after_s=8), exchange._original._http
+    views, http = exchange.watch(cancel_after_s=8), exchange._original._connection.http
     for sender in range(6):
         http.outcomes.doubt(Stamp(sender, 1, 0, 0), http.clock.now_ns() + 6 * 10**9)
         assert {(len(view.orders), view.is_stale) for view in islice(views, 4)} == {(1, True)}
@@ -148,16 +148,16 @@ def test_consecutive_short_unknown_outcomes_do_not_stop_cancel_after_renewals(ex
 
 async def test_a_watch_resolves_a_new_unknown_outcome_even_while_an_older_one_stays_unresolved(me, nodes):
     async with aclosing(me.watch(cancel_after_s=4)) as views:
-        me._http.outcomes.doubt(None, 2**62)
+        me._connection.http.outcomes.doubt(None, 2**62)
         await anext(views)
         nodes.service.pass_time(10 * 10**9)
         nodes.service.stall()
         with pytest.raises(OutcomeUnknownError):
             await me.submit(BID | {"valid_for_s": 3_600}, wait_s=0.2)
         nodes.service.resume()
-        assert len(me._http.outcomes.doubts) == 2
+        assert len(me._connection.http.outcomes.doubts) == 2
         await anext(views)
-        assert [*me._http.outcomes.doubts] == [None]
+        assert [*me._connection.http.outcomes.doubts] == [None]
 
 
 @pytest.mark.parametrize(("is_stale", "most"), [(False, 36), (True, 0)], ids=["busy node", "no majority"])
@@ -166,8 +166,8 @@ async def test_a_watch_backs_off_while_it_cannot_settle_an_unknown_outcome(me, n
         await current(views)
         nodes.views[0].stale_since = nodes.views[1].stale_since = 1 if is_stale else None
         await asyncio.sleep(3)
-        with patch.object(me, "_read", side_effect=UnreachableError("no answer")) as read:
-            me._http.outcomes.doubt(None, 0)
+        with patch.object(me._connection, "read", side_effect=UnreachableError("no answer")) as read:
+            me._connection.http.outcomes.doubt(None, 0)
             await asyncio.sleep(20)
         assert read.call_count <= most
         nodes.views[0].stale_since = nodes.views[1].stale_since = None
@@ -224,8 +224,8 @@ async def test_a_watch_on_a_closed_book_logs_nothing_and_raises_when_read(me):
     del left
     await asyncio.sleep(1)
     gc.collect()
-    assert not me._http.outcomes.listeners
-    assert not me._http.streams
+    assert not me._connection.http.outcomes.listeners
+    assert not me._connection.http.streams
 
 
 LEFT_LOOPS = """

@@ -117,7 +117,9 @@ def without(documents, *names):
 
 def cut(exchange):
     """Ends all connections, as the death of a node does."""
-    exchange._runner.call(lambda: [stream.end(1006, "") for stream in list(exchange._original._http.streams)])
+    exchange._runner.call(
+        lambda: [stream.end(1006, "") for stream in list(exchange._original._connection.http.streams)]
+    )
 
 
 def assert_money_equals_reads(view, balances, positions):
@@ -137,7 +139,7 @@ def test_streamed_account_views_match_queried_orders_and_fills_under_random_trad
 @pytest.mark.parametrize("seed", seeds(8, quick=1, first=1))
 def test_account_views_match_queried_orders_and_fills_with_tiny_pages(monkeypatch, seed):
     monkeypatch.setattr("raftbook.client.watch._ROWS_PER_PAGE", 2 + seed // 2)
-    monkeypatch.setattr("raftbook.client.client.ORDERS_PER_PAGE", 7)
+    monkeypatch.setattr("raftbook.client.reads.ORDERS_PER_PAGE", 7)
     monkeypatch.setattr("raftbook.client.paging.ROWS_PER_PAGE", 7)
     compare(seed, steps=40, money=False, bust_share=0.5)
 

@@ -122,7 +122,7 @@ async def test_an_order_with_a_lost_report_keeps_the_view_stale_until_it_appears
                 await me.submit(BID, wait_s=0.2)
             nodes.service.resume()
             await me.cancel_all(account="nobody")  # It fences the order, and causes no message for this account.
-            assert not me._http.outcomes.doubts
+            assert not me._connection.http.outcomes.doubts
             assert await are_stale(views)
         view = await current(views)
         assert (view.net_bought["ACME"], len(view.orders)) == (has_filled, not has_filled)
@@ -353,6 +353,6 @@ async def test_a_watch_without_the_cancel_after_option_never_renews_the_dead_man
     with patch.object(me, "cancel_after") as renew:
         async with aclosing(me.watch(wait_s=0.1)) as views:
             await current(views)
-            me._http.outcomes.doubt(None, 2**62)
+            me._connection.http.outcomes.doubt(None, 2**62)
             assert await are_stale(views)
     renew.assert_not_called()

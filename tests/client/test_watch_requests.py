@@ -49,7 +49,7 @@ async def test_once_an_unknown_outcome_is_resolved_a_watch_rereads_its_account_a
         await current(views)
         with patch.object(me, "orders", wraps=me.orders) as orders, patch.object(me, "fills", wraps=me.fills) as fills:
             await asyncio.sleep(10)
-            me._http.outcomes.settle({None: Doubt(0, 0)}, index := (await me.cancel_all())["log_index"])
+            me._connection.http.outcomes.settle({None: Doubt(0, 0)}, index := (await me.cancel_all())["log_index"])
             began = asyncio.get_running_loop().time()
             await current(views)
     assert asyncio.get_running_loop().time() - began <= 0.3

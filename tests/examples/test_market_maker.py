@@ -63,7 +63,7 @@ def test_the_maker_requotes_only_if_the_market_passes_its_price_and_its_quotes_e
 
 
 def test_quotes_lapse_during_a_long_unknown_outcome_and_are_placed_again_afterwards(exchange):
-    http, counts = exchange._original._http, []
+    http, counts = exchange._original._connection.http, []
 
     def count_quotes():
         counts.append(len(exchange.orders()))

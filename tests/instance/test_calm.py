@@ -239,4 +239,4 @@ async def test_instances_do_not_spread_out_to_a_node_that_is_down(venue, monkeyp
     *living, down = urls = list(venue.nodes)
     kill(venue, down)
     instances = [await venue.instance(f"own{number}", url=urls) for number in range(8)]
-    assert {one.auditor.tape_reader._client._nodes.given[0] for one in instances} == {*living}
+    assert {one.auditor.tape_reader._client._connection.nodes.given[0] for one in instances} == {*living}

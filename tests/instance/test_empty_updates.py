@@ -37,7 +37,7 @@ def reader(venue, stack, monkeypatch):
 
     async def subscribe(key, *, has_books=True):
         client = await venue.client(next(iter(venue.nodes)), key)
-        one = Reader(client, await client._streams().open())
+        one = Reader(client, await client._connection.streams().open())
         await one.connection.send({"op": "subscribe", "channel": "tape", "books": "live"})
         if has_books:
             await one.connection.send({"op": "watch_checkpoints"})

@@ -38,14 +38,14 @@ async def test_the_start_and_the_end_of_an_outage_are_each_logged_once(venue):
 async def test_a_failure_to_forward_orders_appears_in_the_instance_status(venue, monkeypatch):
     """The tape's connection stands, but the instance can open no further WebSocket."""
     instance = await venue.instance()
-    upstream = instance.auditor.tape_reader._client._http
+    upstream = instance.auditor.tape_reader._client._connection.http
 
     async def refuse(url, *_):
         raise unreachable({url: "blocked"})
 
     with capture_logs() as logs:
         for number in range(2):
-            stream = await instance.client._streams().open()
+            stream = await instance.client._connection.streams().open()
             with monkeypatch.context() as patch:
                 patch.setattr(upstream, "stream_headers", refuse)
                 await stream.send(new(f"a{number}"))
@@ -80,7 +80,7 @@ async def late_tape(venue):
     """An instance that does not read its tape, and the transport of that tape."""
     instance = await venue.instance()
     await instance.client.book("ACME")
-    (stream,) = instance.auditor.tape_reader._client._http.streams
+    (stream,) = instance.auditor.tape_reader._client._connection.http.streams
     stream._websocket.transport.pause_reading()
     yield instance, stream._websocket.transport
     stream._websocket.transport.resume_reading()

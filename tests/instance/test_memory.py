@@ -84,7 +84,7 @@ async def test_an_http_response_is_freed_without_the_garbage_collector(venue):
         gc.freeze()
         return response
 
-    transport = client._http._transport
+    transport = client._connection.http._transport
     send, transport.handle_async_request = transport.handle_async_request, note
     await client.orders()
     assert responses[-1]() is None

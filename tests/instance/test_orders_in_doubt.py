@@ -28,7 +28,9 @@ async def test_a_504_over_http_lists_the_orders_in_doubt(venue, path, body, posi
         listener.hang()
 
     with pytest.raises(ProblemError) as raised:
-        await instance.client._http.request(instance.url, "POST", path, {"wait_s": "2"}, dumps(body), timeout_s=60)
+        await instance.client._connection.http.request(
+            instance.url, "POST", path, {"wait_s": "2"}, dumps(body), timeout_s=60
+        )
 
     members = raised.value.members
     assert (raised.value.status, members["positions"], members["client_order_ids"]) == (504, positions, ids)
@@ -36,7 +38,7 @@ async def test_a_504_over_http_lists_the_orders_in_doubt(venue, path, body, posi
 
 
 async def test_an_outcome_unknown_error_over_the_websocket_lists_the_orders_in_doubt(venue):
-    stream = await (await venue.instance()).client._streams().open()
+    stream = await (await venue.instance()).client._connection.streams().open()
     await stream.send(new("first"))
     await stream.receive()
     for listener in venue.listeners.values():
@@ -50,7 +52,7 @@ async def test_an_outcome_unknown_error_over_the_websocket_lists_the_orders_in_d
 
 
 async def test_an_order_known_to_be_pending_gets_a_pending_report(venue, monkeypatch):
-    stream = await (await venue.instance()).client._streams().open()
+    stream = await (await venue.instance()).client._connection.streams().open()
     lost = asyncio.get_running_loop().create_future()
     lost.set_exception(OutcomeUnknownError("lost", [0], ["a"], [{"status": "pending"}]))
     monkeypatch.setattr(Session, "send", lambda *_, **__: lost)
@@ -68,7 +70,7 @@ async def test_a_503_from_a_proxy_gives_a_forwarded_order_an_unknown_outcome(ven
     venue.apps.update(dict.fromkeys(venue.apps, PlainTextResponse("upstream reset", 503)))
 
     with pytest.raises(ProblemError) as order:
-        await instance.client._http.request(
+        await instance.client._connection.http.request(
             instance.url, "POST", "/v1/orders", {"wait_s": "0"}, dumps(new("a")), timeout_s=60
         )
     with pytest.raises(ProblemError) as read:

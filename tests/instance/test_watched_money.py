@@ -36,7 +36,7 @@ async def test_watched_balances_and_positions_match_queries_under_random_trading
     async with aclosing(instance.client.watch(money=True, wait_s=0.1)) as views:
         for _ in range(150):
             if dice.random() < 0.05:
-                for stream in list(instance.auditor.tape_reader._client._http.streams):
+                for stream in list(instance.auditor.tape_reader._client._connection.http.streams):
                     stream.abort()
             command = dice.command(admin.log_time_now, orders, last_trade_id, earlier)
             is_own = command.get("account") == "amy"

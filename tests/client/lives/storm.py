@@ -97,7 +97,7 @@ class Storm(Life):
             method(nodes, *values, **named)
             clients = {name: one.client for name, one in self.programs.items()}
             for name, client in (clients | {"instance": self.upstream}).items() if clients else ():
-                if client is not None and client._nodes is nodes and nodes.current != before:
+                if client is not None and client._connection.nodes is nodes and nodes.current != before:
                     self.moves[name] += 1
                     self.say(f"{name} moves from {self.name_of(before)} to {self.name_of(nodes.current)}")
 

@@ -117,7 +117,7 @@ async def news_of(stream):
     await asyncio.sleep(0.6)
     await stream.say("ping")
     *messages, _ = await stream.hear_until(lambda message: message["type"] == "pong")
-    return {message["channel"]: message for message in messages}
+    return {message["channel"]: message for message in messages if message["type"] != "members"}
 
 
 async def snapshots_of(stream):

@@ -1,0 +1,353 @@
+"""The connection to a cluster: which nodes it has, which one is in use, and how a request reaches one."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager, nullcontext
+from copy import copy
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Self, cast
+
+from raftbook.client.arguments import (
+    CommandLike,
+    as_document,
+    checked_commands,
+    freshness,
+    given,
+    number_text,
+    texts,
+)
+from raftbook.client.batch_sender import Mode, Terms
+from raftbook.client.order_lines import OrderLines
+from raftbook.client.own_account import OwnAccount
+from raftbook.client.own_ids import IdLike
+from raftbook.client.pending import PendingCommands
+from raftbook.client.pipelining import Pipeline
+from raftbook.client.session import Session
+from raftbook.client.submitting import Submitting
+from raftbook.client.transport import binary
+from raftbook.client.transport.answers import Answer
+from raftbook.client.transport.authentication import Authenticator
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
+from raftbook.client.transport.health import NodeWatch, leave_throttling_proxy
+from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.leader import LeaderPreference
+from raftbook.client.transport.loops import PerLoop
+from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
+from raftbook.client.transport.proxy import dialler_of
+from raftbook.client.transport.search import answering_urls, read_anywhere
+from raftbook.client.transport.signatures import Collector, Fetcher
+from raftbook.client.transport.slots import LaterRequest, SharedRequest
+from raftbook.client.transport.stream_connection import Encoding, Streams
+from raftbook.errors import (
+    ConfigError,
+    NoQuorumError,
+    ProblemError,
+)
+from raftbook.notary.voters import Voters
+from raftbook.security.signing import MEMBERS_HEADER
+from raftbook.security.tls import client_context
+
+if TYPE_CHECKING:
+    import httpx2
+
+    from raftbook.client.documents import (
+        Cluster,
+        ReadOptions,
+        Report,
+    )
+
+READ_WAIT_S: Final = 5.0
+"""The longest time that a read waits for its node to reach the requested log index."""
+LEARN_AGAIN_S: Final = (10.0, 30.0)
+"""The range of the random delay between a stream's reconnect and the request for the cluster's nodes."""
+
+
+class ClusterConnection:
+    """What the commands, reads and streams of one client share. An instance and a gateway use it too."""
+
+    def __init__(
+        self,
+        urls: Iterable[str | Iterable[str]],
+        *,
+        api_key: str | None = None,
+        account: IdLike | None = None,
+        timeout_s: float = 10.0,
+        tls_files: tuple[Path | str | None, Path | str | None, Path | str | None] = (None, None, None),
+        encoding: Encoding = "json",
+        transport: httpx2.AsyncBaseTransport | None = None,
+        prefer_leader: bool = True,
+        keep_order: bool = True,
+        feed_urls: str | Iterable[str] | None = None,
+        proxy: str | None = None,
+    ) -> None:
+        """The parameters are those of RaftbookClient. `tls_files` are its CA, its certificate and its key."""
+        checked_urls = checked_urls_of(urls)
+        for_feeds = checked_urls_of([feed_urls or ()], default=())
+        tls = None
+        if any(map(is_https, checked_urls | for_feeds)) or any(tls_files):
+            tls = client_context(*tls_files)
+        self.nodes = Nodes(list(checked_urls))
+        self.nodes.feed_urls = tuple(random.SystemRandom().sample(list(for_feeds), len(for_feeds)))
+        self.timeout_s = float(timeout_s)
+        self.own = OwnAccount(given(account=account).get("account"), has_key=api_key is not None)
+        self.fetcher = Fetcher()
+        self._seed = random.SystemRandom().random()
+        """Seeds the shuffle of the nodes' URLs, so that the clients of a failed node spread over the others."""
+        self._encoding = encoding
+        self.http = HttpExchange(Authenticator(api_key), tls, transport, dialler_of(proxy, 3 * self.timeout_s))
+        self.http.know(for_feeds | checked_urls)
+        self.http.on_throttled = partial(leave_throttling_proxy, nodes=self.nodes)
+        self.leader = LeaderPreference(self.http, self.nodes, list(checked_urls) if prefer_leader else ())
+        self.pending = PendingCommands(self.http, is_enabled=keep_order)
+        self.http.on_new_members = partial(_learn_members, self.nodes, self._seed)
+        self.feed_pools = PerLoop(FeedPool)
+        self._learning = PerLoop(SharedRequest[object])
+        self._learning_later = PerLoop(LaterRequest)
+        self.lines = PerLoop(partial(OrderLines, self.http)) if transport is None else None
+
+    async def aclose(self) -> None:
+        """Closes all connections, feeds and sessions."""
+        async with AsyncExitStack() as closing:  # The stack runs these in reverse order, even if one is canceled.
+            if self.lines is not None:
+                closing.push_async_callback(self.lines.close, OrderLines.close)
+            closing.push_async_callback(self.http.aclose)
+            closing.push_async_callback(self._learning_later.close, LaterRequest.close)
+            await self.leader.close()
+
+    def at(self, url: str) -> Self:
+        """Returns a connection to the node at `url` alone, which shares the sockets of this one."""
+        checked_urls = checked_urls_of([url])
+        if self.http.tls is None and any(map(is_https, checked_urls)):
+            named = ", ".join(checked_urls)
+            raise ConfigError(
+                f"{named}: this client was created without TLS; create a client with an https URL and its ca_file"
+            )
+        self.http.know(checked_urls)
+        other = copy(self)
+        other.nodes = Nodes(list(checked_urls), are_all=True)
+        other.leader = LeaderPreference(self.http, other.nodes)
+        other.pending = PendingCommands(self.http)
+        other.fetcher = Fetcher()
+        return other
+
+    async def get(self, path: str, parameters: Mapping[str, str] | None = None, *, wait_s: float = 0.0) -> Answer:
+        """Sends a GET request to any node that answers. `wait_s` is the time that the request asks it to wait."""
+        await self.learn_cluster()
+        asked = dict(parameters or {})
+        if not wait_s or not path.startswith("/v1/submissions/"):
+            return await self.ask(path, asked, wait_s)
+        # Watch the node during the wait: if it is cut off, it would report the commands as pending for ever. Another
+        # node then gets the rest of the wait.
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + wait_s
+        try:
+            async with NodeWatch(self.http, self.nodes, self.nodes.current, interrupts=True):
+                return await self.ask(path, asked, wait_s)
+        except LostAnswerError:
+            left_s = max(0.0, deadline - clock())
+            return await self.ask(path, {**asked, "wait_s": f"{left_s:.3f}"}, left_s)
+
+    async def deliver(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> list[Report]:
+        """Sends commands that `documents` and `filled` have prepared, and returns their definite reports."""
+        await self.choose_node()
+        submitting = Submitting(self.http, self.nodes, self.pending, self.lines)
+        terms = Terms(Mode.CALL, len(documents), wait_s, self.timeout_s, self.timeout_s)
+        with self.leader.sending() as reported:
+            reports = await submitting.deliver(documents, terms)
+            reported(reports[-1])
+            if self.http.outcomes.strays:
+                await submitting.cancel_strays(documents, reports, terms)
+        return reports
+
+    def documents(self, commands: Iterable[CommandLike]) -> list[Mapping[str, object]]:
+        return [as_document(command, self.http.new_id) for command in checked_commands(commands)]
+
+    @contextmanager
+    def pipeline(self, window: int, batch: int, stall_timeout_s: float) -> Iterator[Pipeline]:
+        submitting = Submitting(self.http, self.nodes, self.pending)
+        terms = Terms(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self.timeout_s)
+        with submitting.sender(terms) as sender, self.leader.sending() as reported:
+            yield Pipeline(submitting, sender, window, reported, self.filled)
+
+    async def needed_account(self, account: IdLike | None) -> str:
+        if account is None and (account := await self.own.name(self.get)) is None:
+            raise TypeError('account: missing; give account="alice" to this call, or to the client or instance')
+        return texts(account=account)["account"]
+
+    def account(self, account: IdLike | None) -> str | None:
+        """Returns `account`, or else the client's. Needs no lookup: nodes limit a read to the key's accounts."""
+        return self.own.given if account is None else texts(account=account)["account"]
+
+    async def cluster(self, *, seeks_leader: bool = True) -> Cluster:
+        """Asks a node for the cluster's state, and learns the other nodes from it."""
+        if not self.nodes.are_known:
+            self.leader.begin_contact(seeks_leader=seeks_leader)
+        answer = await self.ask("/v1/cluster", {})
+        self.leader.heard_cluster(answer)
+        _learn(self.nodes, self._seed, self.http, answer)
+        self.nodes.is_gateway = "shards" in (cluster := cast("Cluster", answer.document))
+        return cluster
+
+    async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters, *, asks_all: bool) -> str:
+        """Returns the note that a majority of `voters` has signed."""
+        if not self.nodes.are_known:
+            await self.learn_voters()
+        collector = self.collector()
+        try:
+            return (await collector.signed(path, parameters, voters, asks_all=asks_all)).format()
+        except NoQuorumError:
+            # Make the next call fetch the voters' addresses again: the voters may have changed. Keep a node that has
+            # answered while others did not, since it may be the only one that works.
+            stays = self.nodes.current in collector.answering and not collector.answering.issuperset(self.nodes.round())
+            self.nodes.move_on(self.nodes.current, to=self.nodes.current if stays else None)
+            if (fetcher := self.fetcher_url()) is not None:
+                self.nodes.stay_with(fetcher)
+            raise
+
+    def spread_if_crowded(self) -> None:
+        """Shuffles the given URLs that have answered, if the current node has reported that it has many clients.
+
+        Otherwise many clients with the same list would all use the first node, and all move at once when it fails.
+        """
+        if self.nodes.current in self.http.crowded:
+            urls = [url for url in self.nodes.given if self.http.has_answered(url)]
+            self.nodes.prefer(random.Random(self._seed).sample(urls, len(urls)))  # noqa: S311 (no secret)
+
+    def fetcher_url(self) -> str | None:
+        """Returns the URL of the node that relays the signatures of unreachable voters, or None."""
+        return self.fetcher.among(self.nodes.round())
+
+    def collector(self) -> Collector:
+        return Collector(self.http, self.nodes.round(), self.timeout_s, self.fetcher)
+
+    def session(self, make: Callable[..., Session], **options: object) -> Session:
+        streams = self.streams(wants_binary=self._encoding == "json" and binary.IS_COMPILED)
+        options |= {"own": self.own, "learn_account": self._account_for_commands}
+        return make(streams, stay=self._stay, doubt=self.leader.doubt, pending=self.pending, **options)
+
+    @asynccontextmanager
+    async def _stay(self) -> AsyncIterator[Callable[[Report], None]]:
+        if not self.http.is_closed:  # If the client is closed, the session raises the error.
+            await self.choose_node()
+        with self.leader.sending() as reported:
+            yield reported
+
+    def feed_streams(self, feed_urls: Sequence[str] = ()) -> FeedStreams:
+        return FeedStreams(self.streams(), self.feed_pools, feed_urls)
+
+    def streams(self, *, wants_binary: bool = False) -> Streams:
+        return Streams(
+            self.http,
+            self.nodes,
+            self._encoding,
+            self._learn_for_stream,
+            wants_binary=wants_binary,
+            timeout_s=self.timeout_s,
+        )
+
+    async def read(self, path: str, read: ReadOptions, /, **parameters: str | None) -> Answer:
+        """Sends a read with its options. After a move to the leader, it still sees the client's own writes."""
+        fresh, asked = freshness(read), given(**parameters)
+        await self.choose_node(for_commands=False)
+        seen_index = None if fresh else self.leader.at_least  # Nodes refuse `at_least` with `consistency`.
+        fresh |= given(at_least=number_text(seen_index))
+        answer = await self.get(path, {**asked, **fresh}, wait_s=READ_WAIT_S if fresh else 0.0)
+        self.leader.has_read(seen_index or 0)
+        return answer
+
+    async def ask(self, path: str, parameters: dict[str, str], wait_s: float = 0.0) -> Answer:
+        """Sends a GET request to the nodes that are known so far."""
+        return await read_anywhere(self.http, self.nodes, path, parameters, timeout_s=self.timeout_s, wait_s=wait_s)
+
+    async def learn_voters(self) -> None:
+        """Learns the addresses of the nodes. If one node refuses the key, the others may still take it."""
+        url = self.nodes.current
+        try:
+            await self.cluster()
+        except ProblemError as error:
+            if error.status != 401 or len(self.nodes) == 1:
+                raise
+            self.nodes.move_on(url)
+
+    async def filled(self, documents: Sequence[Mapping[str, object]]) -> Sequence[Mapping[str, object]]:
+        with nullcontext() if self.own.is_known else self.nodes.hurried():
+            return await self.own.fill(self.get, documents)
+
+    async def _account_for_commands(self) -> str | None:
+        with self.nodes.hurried():
+            return await self.own.name(self.get)
+
+    async def choose_node(self, *, for_commands: bool = True) -> None:
+        if not self.nodes.are_known:
+            with self.nodes.hurried() if for_commands else nullcontext():
+                await self.learn_cluster()
+        await self.leader.follow()
+
+    async def _learn_for_stream(self) -> None:
+        """Fetches the list of nodes before the first WebSocket is opened.
+
+        After a node has failed, it fetches the list again in the background. A random delay lets the other clients
+        reconnect first.
+        """
+        if self.nodes.are_listed is None:
+            await self.learn_cluster()
+        elif not self.nodes.are_known:
+            # Open streams stay at their node. A search for the leader would only cost each other node a handshake.
+            learn = partial(self.learn_cluster, seeks_leader=False)
+            self._learning_later.get().plan(random.SystemRandom().uniform(*LEARN_AGAIN_S), learn)
+
+    async def learn_cluster(self, *, seeks_leader: bool = True) -> None:
+        if not self.nodes.are_known:
+            await self._learning.get().result(partial(self.cluster, seeks_leader=seeks_leader))
+
+    def answering_urls(self, first: str | None = None) -> aclosing[AsyncGenerator[str]]:
+        """Yields the URL of each node that is worth asking, inside `async with`."""
+        return aclosing(answering_urls(self.http, self.nodes, first))
+
+
+class Connected:
+    """The base of the client's parts."""
+
+    _connection: ClusterConnection
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Closes all connections, feeds and sessions."""
+        await self._connection.aclose()
+
+
+def connection_of(client: Connected) -> ClusterConnection:
+    """Returns a client's connection, for raftbook's own code."""
+    return client._connection  # noqa: SLF001 (of this module)
+
+
+def _learn(nodes: Nodes, seed: float, http: HttpExchange, cluster: Answer) -> None:
+    urls = urls_of_members(cluster)
+    nodes.learn(random.Random(seed).sample(urls, len(urls)))  # noqa: S311 (no secret)
+    if not nodes.is_fixed:
+        http.members_version = cluster.headers.get(MEMBERS_HEADER, "")
+
+
+async def _learn_members(nodes: Nodes, seed: float, http: HttpExchange, url: str) -> None:
+    """Asks the node at `url` for its members, unless it is only a feed address. A crowd spreads these requests."""
+    await asyncio.sleep(random.SystemRandom().uniform(*LEARN_AGAIN_S) if url in http.crowded else 0)
+    if url in nodes.round():
+        _learn(nodes, seed, http, await http.request(url, "GET", "/v1/cluster", {}, timeout_s=READ_WAIT_S))

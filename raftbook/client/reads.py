@@ -1,0 +1,641 @@
+"""The client's reads: orders, books, the history, the cluster, and texts that the voters sign."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    AsyncIterator,
+    Iterable,
+    Mapping,
+    Sequence,
+)
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
+
+import msgspec
+
+from raftbook.client import paging
+from raftbook.client.arguments import (
+    NumberLike,
+    TimeLike,
+    as_document,
+    freshness,
+    given,
+    number_text,
+    path_of_order,
+    quoted,
+    times,
+)
+from raftbook.client.connection import READ_WAIT_S, Connected
+from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
+from raftbook.client.own_account import lacks_account
+from raftbook.client.own_ids import IdLike, with_text_ids
+from raftbook.client.paging import Limit
+from raftbook.client.plain_values import plain
+from raftbook.client.tables import BookTable, Table, documents_of, table_of
+from raftbook.client.transport.answers import Answer, document_of
+from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
+from raftbook.client.transport.loops import PerLoop
+from raftbook.client.transport.nodes import another_may_serve
+from raftbook.client.transport.search import read_anywhere
+from raftbook.errors import (
+    ProblemError,
+    UnreachableError,
+)
+from raftbook.notary.handovers import handovers_in
+from raftbook.notary.voters import Voters
+from raftbook.vocabulary.types import MAX_ENDED
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import (
+        Account,
+        AccountSummary,
+        AccountValue,
+        Adjustment,
+        ApiKey,
+        Asset,
+        AssetTotals,
+        Balance,
+        Book,
+        Candle,
+        Cluster,
+        DryRun,
+        DryRunReport,
+        Event,
+        Fill,
+        FixSession,
+        Instrument,
+        LedgerLine,
+        Need,
+        Node,
+        OperatorNeed,
+        Order,
+        OrderBook,
+        Payout,
+        Position,
+        Question,
+        Ranking,
+        ReadOptions,
+        Tickers,
+        Timetable,
+        Trade,
+        Usage,
+    )
+
+DIGEST_WAIT_S: Final = 60.0
+"""The extra time that the client allows a node to compute the digest of its state."""
+ORDERS_PER_PAGE: Final = 10_000
+DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
+"""The most rows that a node returns for each side of a book, by market data level."""
+DRY_RUN_WAIT_S: Final = 120.0
+DRY_RUN_ROWS: Final = 1_000_000
+_ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "ledger": "LedgerLine"}
+
+
+class Reads(Connected):
+    """The methods of RaftbookClient that read."""
+
+    async def order(
+        self,
+        *,
+        order_id: int | None = None,
+        account: IdLike | None = None,
+        client_order_id: IdLike | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Order:
+        """Returns one order, by its `order_id`, or by its `account` and `client_order_id`.
+
+        Raises ProblemError with the code `unknown_order` if there is no such order.
+        """
+        account = self._connection.account(account)
+        if order_id is not None:
+            order = cast(
+                "Order",
+                document_of(await self._connection.read(f"/v1/orders/{number_text(order_id)}", read, account=account)),
+            )
+            if given(client_order_id=client_order_id).items() - order.items():
+                detail = f"order {order_id} has the client order id {order['client_order_id']}, not {client_order_id}"
+                raise ProblemError(404, "unknown_order", detail)
+            return order
+        if client_order_id is None or (
+            account is None and (account := await self._connection.own.name(self._connection.get)) is None
+        ):
+            raise ValueError("give order_id, or both account and client_order_id")
+        path = path_of_order(account, client_order_id)
+        return cast("Order", document_of(await self._connection.read(path, read)))
+
+    async def orders(
+        self,
+        *,
+        account: IdLike | None = None,
+        symbol: str | None = None,
+        side: str | None = None,
+        status: str | None = None,
+        limit: Limit = None,
+        cursor: str | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Order]:
+        """Returns orders by ascending order id: those that have not ended, or those with `status`.
+
+        `status` is "open", "filled", "canceled", "expired", "untriggered", "inactive" or "all". Of those that have
+        ended, nodes remember the last 500,000 of all accounts; `history` has older ones. The client fetches pages of
+        10,000 orders; several pages may show the state at different log indexes. `limit` and `cursor` read one page,
+        as in `fills`.
+        """
+        ask = partial(
+            self._connection.read,
+            "/v1/orders",
+            account=self._connection.account(account),
+            symbol=symbol,
+            side=side,
+            status=status,
+        )
+        return table_of("Order", await paging.rows(ask, read, limit, cursor, ORDERS_PER_PAGE))
+
+    @overload
+    async def book(
+        self, symbol: str, *, depth: Limit = None, level: Literal[2] = 2, **read: Unpack[ReadOptions]
+    ) -> Book: ...
+
+    @overload
+    async def book(
+        self, symbol: str, *, depth: Limit = None, level: Literal[3], **read: Unpack[ReadOptions]
+    ) -> OrderBook: ...
+
+    @overload
+    async def book(
+        self, symbol: str, *, depth: Limit = None, level: Literal[2, 3], **read: Unpack[ReadOptions]
+    ) -> Book | OrderBook: ...
+
+    async def book(
+        self, symbol: str, *, depth: Limit = None, level: Literal[2, 3] = 2, **read: Unpack[ReadOptions]
+    ) -> Book | OrderBook:
+        """Returns the order book: at level 2 the total quantity at each price, at level 3 every order by priority.
+
+        `depth` limits each side: to that many prices at level 2, to that many orders at level 3. The default is 5,000
+        prices or 25,000 orders, and `to_pandas` warns if a side reaches it. "all" returns a book of any size.
+        """
+        path = f"/v1/book/{quoted(symbol=symbol)}"
+        answer = await self._connection.read(
+            path, read, depth=None if depth == "all" else number_text(depth), level=number_text(level)
+        )
+        book = BookTable(cast("dict[str, object]", document_of(answer)))
+        if depth in (None, "all") and (most := DEFAULT_DEPTHS.get(level)) in (len(book["bids"]), len(book["asks"])):
+            if depth is None:
+                book.warning = f'a side of this book ends at the default depth of {most:,}; pass depth="all"'
+            else:
+                book = await self._whole_book(symbol, level, path, answer)
+        book._level = level  # noqa: SLF001 (not for users)
+        return cast("Book", book) if level == 2 else cast("OrderBook", book)
+
+    async def _whole_book(self, symbol: str, level: int, path: str, answer: Answer) -> BookTable:
+        """Returns the book at full depth. It reads the snapshot of a feed, since only a snapshot has all rows.
+
+        It subscribes at the node that gave `answer`, so the snapshot is at least as recent as `answer`. If that node
+        fails, it tries the others. It opens a new connection: behind a proxy, an existing one may lead to another node.
+        """
+        others = len(self._connection.nodes) - 1
+        while True:
+            try:
+                channel: Literal["book", "l3"] = "book" if level == 2 else "l3"
+                timeout_s = READ_WAIT_S if others else RECONNECT_TIMEOUT_S
+                streams = FeedStreams(self._connection.at(answer.url).streams(), PerLoop(FeedPool))
+                async with Feed(streams, {"channel": channel, "symbol": symbol}, reconnect_timeout_s=timeout_s) as feed:
+                    snapshot = await anext(feed, None)
+                break
+            except (UnreachableError, ProblemError) as error:
+                if not others or not another_may_serve(error):
+                    raise
+            others -= 1
+            self._connection.nodes.move_on(answer.url)
+            answer = await self._connection.read(path, {"at_least": answer.log_index}, depth="1")
+        if snapshot is None:
+            raise UnreachableError("this client was closed while it read the book")
+        return _book_of_snapshot(snapshot, answer.log_index)
+
+    async def trades(
+        self,
+        symbol: str,
+        *,
+        from_trade_id: int | None = None,
+        limit: Limit = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Trade]:
+        """Returns trades by ascending id: the latest ones, or those from `from_trade_id` on.
+
+        `limit` is a number up to 1,000, or "all". The default is 100.
+        """
+        ask = partial(self._connection.read, f"/v1/trades/{quoted(symbol=symbol)}")
+        return table_of("Trade", await paging.trades(ask, read, limit, number_text(from_trade_id)))
+
+    async def candles(
+        self,
+        symbol: str,
+        interval: str = "1m",
+        *,
+        to_time: TimeLike | None = None,
+        limit: Limit = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Candle]:
+        """Returns the latest candles that begin before `to_time`, oldest first, at most `limit`.
+
+        `interval` is "1m", "3m", "5m", "15m", "30m", "1h", "2h", "4h", "6h", "8h", "12h", "1d", "3d", "1w" or
+        "1M" (a month). `to_time` is as in `fills`. `limit` is a number up to 1,500, or "all". The default is 500.
+        """
+        path = f"/v1/candles/{quoted(symbol=symbol)}"
+        ask = partial(self._connection.read, path, interval=interval, **times(to_time=to_time))
+        return table_of(
+            "Candle",
+            await paging.candles(ask, read, limit, partial(self._connection.read, "/v1/trades", symbol=symbol)),
+        )
+
+    async def fills(
+        self,
+        *,
+        account: IdLike | None = None,
+        symbol: str | None = None,
+        order_id: int | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        limit: Limit = None,
+        cursor: str | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Fill]:
+        """Returns all fills, newest first, or only a page of the latest `limit`, which is at most 10,000.
+
+        If there are more, the table has a `next_cursor`. Any client continues from it: pass it as `cursor`, with the
+        same filters.
+
+        `from_time` and `to_time` limit the time. Each is a `datetime` with a time zone, a `date` (its start in UTC),
+        ISO 8601 text, or nanoseconds since the epoch. With `order_id`, the oldest fill comes first.
+        """
+        names = given(account=self._connection.account(account), symbol=symbol, order_id=number_text(order_id))
+        period = times(from_time=from_time, to_time=to_time)
+        ask = partial(self._connection.read, "/v1/fills", **names, **period)
+        return table_of("Fill", await paging.history_rows(ask, read, limit, cursor))
+
+    async def ledger(
+        self,
+        *,
+        account: IdLike | None = None,
+        asset: str | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        limit: Limit = None,
+        cursor: str | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[LedgerLine]:
+        """Returns the movements of an account's money with the balance after each, newest first.
+
+        `account` may be left out if the key is for only one. The times, `limit` and `cursor` are as in `fills`.
+        """
+        period = times(from_time=from_time, to_time=to_time)
+        names = given(account=self._connection.account(account), asset=asset)
+        ask = partial(self._connection.read, "/v1/ledger", **names, **period)
+        return table_of("LedgerLine", await paging.history_rows(ask, read, limit, cursor))
+
+    async def settlements(
+        self,
+        *,
+        account: IdLike | None = None,
+        symbol: str | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        limit: Limit = None,
+        cursor: str | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Event]:
+        """Returns what accounts got when contracts were settled, newest first.
+
+        Each is an event `position_settled`. The times, `limit` and `cursor` are as in `fills`.
+        """
+        period = times(from_time=from_time, to_time=to_time)
+        names = given(account=self._connection.account(account), symbol=symbol)
+        ask = partial(self._connection.read, "/v1/settlements", **names, **period)
+        return table_of("Event", await paging.history_rows(ask, read, limit, cursor))
+
+    async def history(
+        self,
+        what: Literal["fills", "orders", "trades", "transfers", "ledger", "settlements"],
+        *,
+        account: IdLike | None = None,
+        symbol: str | None = None,
+        asset: str | None = None,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+    ) -> AsyncIterator[Table[Any]]:
+        """Yields pages of the whole history, oldest first. The `orders` are those that have ended.
+
+        `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if
+        something may be missing.
+        """
+        account = account if what == "trades" else self._connection.account(account)
+        names = given(account=account, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
+        period = times(from_time=from_time, to_time=to_time)
+        ask = partial(self._connection.read, f"/v1/{what}", **names, **period, sort="oldest")
+        async for page in paging.pages(ask, {}):
+            yield table_of(_ROW_TYPES.get(what, "Event"), page)
+
+    async def instruments(
+        self,
+        *,
+        include_ended: bool = False,
+        symbol: str | None = None,
+        ended: int | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Instrument]:
+        """Returns the instruments with their status.
+
+        Instruments that have ended and have no positions are left out, unless you set `include_ended`. An old venue has
+        very many of them. You can instead ask for one by its `symbol`, or set `ended` to the number of the latest ones
+        to include, up to 1,000.
+        """
+        if include_ended and ended is not None:
+            raise ValueError("give include_ended or ended, not both")
+        if include_ended and symbol is None:
+            return documents_of(await self._connection.read("/v1/instruments", read, all="true"), "Instrument")
+        return documents_of(await self._read_some("/v1/instruments", read, symbol, ended), "Instrument")
+
+    async def _read_some(self, path: str, read: ReadOptions, symbol: str | None, ended: int | None) -> Answer:
+        """Reads a list of markets: only `symbol`, or else the live ones and the last `ended` that have ended."""
+        if ended is not None and (symbol is not None or not 0 <= ended <= MAX_ENDED):
+            raise ValueError(f"ended must be from 0 to {MAX_ENDED}, and cannot be combined with symbol")
+        return await self._connection.read(path, read, symbol=symbol, ended=number_text(ended))
+
+    async def fee_accounts(self, **read: Unpack[ReadOptions]) -> list[str]:
+        """Returns the accounts that get the fees of an instrument, even of one that has ended, sorted by name."""
+        return sorted({one["account"] for one in documents_of(await self._connection.read("/v1/fee-accounts", read))})
+
+    async def schedule(self, symbol: str, **read: Unpack[ReadOptions]) -> Timetable:
+        """Returns the schedule of an instrument, with its steps in the next seven days."""
+        path = f"/v1/instruments/{quoted(symbol=symbol)}/schedule"
+        return cast("Timetable", document_of(await self._connection.read(path, read)))
+
+    async def payout(self, symbol: str, price: NumberLike, **read: Unpack[ReadOptions]) -> Payout:
+        """Returns what longs and shorts would get if a contract were settled at this price. It changes nothing."""
+        path = f"/v1/instruments/{quoted(symbol=symbol)}/payout"
+        return cast("Payout", document_of(await self._connection.read(path, read, price=str(plain(price)))))
+
+    async def questions(self, *, ended: int | None = None, **read: Unpack[ReadOptions]) -> Table[Question]:
+        """Returns the questions, with the prices and the results of their answers.
+
+        `ended` limits the questions that have ended and have no positions to that many of the latest. By default, all
+        are returned.
+        """
+        return documents_of(await self._read_some("/v1/questions", read, None, ended), "Question")
+
+    async def question(self, question: str, **read: Unpack[ReadOptions]) -> Question | None:
+        """Returns one question with its rules, or None if it is unknown."""
+        found: Table[Question] = documents_of(await self._connection.read("/v1/questions", read, question=question))
+        return next((one for one in found if one["question"] == question), None)
+
+    async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
+        """Returns all corrections and dividends, oldest first. Requires an admin key."""
+        # A node of 0.13.0, the last release, lists payments only on request.
+        return await self._all_pages("Adjustment", "/v1/adjustments", read, sort="oldest", payments="true")
+
+    async def dry_run(self, command: Mapping[str, object], **read: Unpack[ReadOptions]) -> DryRun:
+        """Returns what each account would get from a command, and who lacks money for it. Requires an admin key.
+
+        It changes nothing. The `command` is as for `submit`, such as `{"op": "correct_trade", "trade_id": 7}`: a
+        correction, `pay_dividend`, `settle_question` or `refund_question`. It needs no `explanation`.
+        """
+        fields = {
+            name: str(value).lower() if isinstance(value, bool) else str(plain(value))
+            for name, value in command.items()
+            if value is not None and name not in ("explanation", "valid_for_s", "not_after")
+        }
+        if isinstance(winners := command.get("winners"), list | tuple):
+            fields["winners"] = "".join(f"{one}\n" for one in winners)
+        return cast(
+            "DryRun", document_of(await self._connection.read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS)))
+        )
+
+    async def dry_run_many(self, commands: Iterable[Mapping[str, object]]) -> list[DryRunReport]:
+        """Returns what these commands would do now, one after the other. It changes nothing. Requires an admin key.
+
+        They are JSON objects, and must fit into one request: 10,000 by default.
+        """
+        documents = [{**with_text_ids(one)} for one in commands]
+        for document in documents:
+            if self._connection.own.given is not None and lacks_account(as_document(document)):
+                document["account"] = self._connection.own.given
+        body, fresh = msgspec.json.encode(documents, enc_hook=plain), {"consistency": "linearizable"}
+        await self._connection.choose_node()
+        answer = await read_anywhere(
+            self._connection.http,
+            self._connection.nodes,
+            "/v1/dry-run",
+            fresh,
+            timeout_s=self._connection.timeout_s,
+            wait_s=DRY_RUN_WAIT_S,
+            body=body,
+        )
+        return documents_of(answer)
+
+    async def positions(
+        self,
+        *,
+        account: IdLike | None = None,
+        symbol: str | None = None,
+        ruled_out: bool = False,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Position]:
+        """Returns positions in contracts, sorted by account and symbol.
+
+        A long list is read in pages, which may show the state at different log indexes.
+        With `ruled_out`, it returns the final position of `account` in the ruled-out answer `symbol`, if that is known.
+        """
+        flag = "true" if ruled_out else None
+        account = (
+            await self._connection.own.name(self._connection.get)
+            if ruled_out and account is None
+            else self._connection.account(account)
+        )
+        return await self._all_pages("Position", "/v1/positions", read, account=account, symbol=symbol, ruled_out=flag)
+
+    async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
+        """Returns all accounts that the exchange knows, with their balances and positions. Requires an admin key."""
+        return await self._all_pages("AccountSummary", "/v1/accounts", read)
+
+    async def usage(self, *, account: IdLike | None = None, **read: Unpack[ReadOptions]) -> Table[Usage]:
+        """Returns the limits of accounts and how much of them is in use. `cluster()` has the limits of the venue.
+
+        With a key for all accounts, it lists the accounts that use part of a limit or have limits of their own.
+        """
+        return await self._all_pages("Usage", "/v1/usage", read, account=self._connection.account(account))
+
+    async def account_value(
+        self, account: IdLike | None = None, asset: str | None = None, **read: Unpack[ReadOptions]
+    ) -> AccountValue:
+        """Returns what the balances and positions of an account are worth at median prices, and its profit.
+
+        The figures are in `asset`, by default the quote asset of all markets.
+        """
+        account = await self._connection.needed_account(account)
+        answer = await self._connection.read(f"/v1/accounts/{quoted(account=account)}/value", read, asset=asset)
+        return cast("AccountValue", document_of(answer))
+
+    async def attention(self, **read: Unpack[ReadOptions]) -> Table[Need]:
+        """Returns the instruments that need an operator's action. `needs` also includes the alerts about nodes."""
+        return documents_of(await self._connection.read("/v1/attention", read), "Need")
+
+    async def needs(self, **read: Unpack[ReadOptions]) -> Table[OperatorNeed]:
+        """Returns all alerts for the operator: about the cluster, each node, and the markets.
+
+        It is empty if all is well. Without `read` options, it waits for no leader, and works without a majority.
+        """
+        parameters = {**freshness(read), "wait_s": str(READ_WAIT_S)}
+        return documents_of(await self._connection.ask("/v1/needs", parameters, READ_WAIT_S + 1), "OperatorNeed")
+
+    async def money(self, **read: Unpack[ReadOptions]) -> Table[AssetTotals]:
+        """Returns the totals of each asset: the money that came in, and where it is held. Requires an admin key."""
+        return documents_of(await self._connection.read("/v1/money", read), "AssetTotals")
+
+    async def _all_pages(self, row_type: str, path: str, read: ReadOptions, **parameters: str | None) -> Table[Any]:
+        return table_of(row_type, await paging.rows(partial(self._connection.read, path, **parameters), read))
+
+    async def account(
+        self,
+        account: IdLike | None = None,
+        *,
+        symbol: str | None = None,
+        ended: int | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Account:
+        """Returns what an account may do, and which fees it pays. `symbol` and `ended` are as in `tickers`."""
+        path = f"/v1/accounts/{quoted(account=await self._connection.needed_account(account))}"
+        return cast("Account", document_of(await self._read_some(path, read, symbol, ended)))
+
+    async def assets(self, **read: Unpack[ReadOptions]) -> Table[Asset]:
+        """Returns all assets with their decimals."""
+        return documents_of(await self._connection.read("/v1/assets", read), "Asset")
+
+    async def balances(
+        self, *, account: IdLike | None = None, asset: str | None = None, **read: Unpack[ReadOptions]
+    ) -> Table[Balance]:
+        """Returns what accounts have of each asset, sorted by account and asset."""
+        answer = await self._connection.read(
+            "/v1/balances", read, account=self._connection.account(account), asset=asset
+        )
+        return documents_of(answer, "Balance")
+
+    async def ranking(
+        self,
+        asset: str | None = None,
+        *,
+        settled: bool | None = None,
+        without: Sequence[IdLike] | None = None,
+        since: TimeLike | None = None,
+        prices: Mapping[str, NumberLike] | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Ranking:
+        """Returns the value and the profit of each account in `asset`, by default the quote asset of all markets.
+
+        With `settled`, contracts without a result are valued at cost. It leaves out the accounts in `without`, and
+        those that got money before `since`. `prices`, such as `{"ACME": 50}`, values these markets at the given prices
+        instead of their traded prices, and needs a key for all accounts.
+
+        The defaults are in the venue's `[ranking]` settings. Unless the ranking is enabled there, this needs an admin
+        key.
+        """
+        chosen = {
+            "price": ",".join(f"{symbol}={price}" for symbol, price in (prices or {}).items()) or None,
+            "settled": None if settled is None else str(settled).lower(),
+            "without": without if without is None or isinstance(without, str) else ",".join(map(str, without)),
+            **times(since=since),
+        }
+        return cast("Ranking", document_of(await self._connection.read("/v1/ranking", read, asset=asset, **chosen)))
+
+    async def keys(self, **read: Unpack[ReadOptions]) -> Table[ApiKey]:
+        """Returns all API keys by time of creation, revoked ones too. Requires an admin key."""
+        return documents_of(await self._connection.read("/v1/keys", read), "ApiKey")
+
+    async def tickers(
+        self, *, symbol: str | None = None, ended: int | None = None, **read: Unpack[ReadOptions]
+    ) -> Tickers:
+        """Returns the best prices and the day's figures of all markets or of one, and totals of the exchange.
+
+        Of the markets that have ended and have no positions, it returns the last `ended`, by default all.
+        """
+        return cast("Tickers", document_of(await self._read_some("/v1/tickers", read, symbol, ended)))
+
+    async def cluster(self) -> Cluster:
+        """Returns the state of the cluster as one node sees it. The client then knows all nodes."""
+        return await self._connection.cluster()
+
+    async def node(self, *, digest_at: int | None = None, state_digest: bool = False) -> Node:
+        """Returns the status of the node at `url`.
+
+        `digest_at` adds the chain digest at that log index, `state_digest` the digest of the whole state.
+        """
+        parameters = given(digest_at=number_text(digest_at), state_digest="true" if state_digest else None)
+        wait_s = DIGEST_WAIT_S if state_digest else 0.0
+        return cast("Node", document_of(await self._connection.get("/v1/node", parameters, wait_s=wait_s)))
+
+    async def voters(self, trusted: str | Voters | None = None) -> str:
+        """Returns the list of the voters and their keys, signed by a majority of them.
+
+        The result includes the earlier lists, which are needed to check old receipts. `trusted` is an earlier list that
+        you trust. If it is given, a chain of signed handovers must lead from it to the new list, or a majority of its
+        voters must sign the new list too.
+
+        Raises:
+            NoQuorumError: no majority has signed. It may do so later.
+            VotersChangedError: no handovers lead from the trusted list, and too few of its voters are left.
+            WrongClusterError: the trusted list belongs to another cluster.
+            ProblemError: the nodes refuse, such as with `feature_not_enabled`.
+        """
+        earlier = None if trusted is None else Voters.parse(trusted)
+        await self._connection.learn_voters()
+        return (
+            await self._connection.collector().voters(earlier, [] if trusted is None else handovers_in(trusted))
+        ).format()
+
+    async def fill_receipt(self, trade_id: int, account: IdLike | None = None) -> str:
+        """Returns the receipt of an account's fill. `raftbook.notary.receipts.check_receipt` checks it offline.
+
+        `account` may be left out if the key is for only one. Raises the errors of `signed`.
+        """
+        names = given(account=self._connection.account(account), trade_id=number_text(trade_id))
+        return await self.signed("/v1/receipts/fill", names, await self.voters())
+
+    async def balance_receipt(self, account: IdLike | None = None, *, before: TimeLike | None = None) -> str:
+        """Returns the receipt of what an account had before a time. The default is now. Times are as in `fills`."""
+        account = self._connection.account(account)
+        names = {**given(account=account), **times(before=await self.log_time() if before is None else before)}
+        # Fetch the voters only now that `before` is fixed. A list of voters fetched earlier might have been replaced
+        # before that time.
+        return await self.signed("/v1/receipts/balance", names, await self.voters())
+
+    async def log_time(self) -> int:
+        """Asks the cluster for its time, in ns since the epoch. All that was confirmed so far has an earlier time."""
+        await self._connection.read("/v1/cluster", {"consistency": "linearizable"})
+        return self._connection.http.clock.now_ns() + 1
+
+    async def signed(self, path: str, parameters: Mapping[str, str], voters: str | Voters) -> str:
+        """Asks all nodes for a signed note, and returns the text that a majority of `voters` has signed.
+
+        If too few nodes can be reached, a reachable node fetches the other signatures. The note has only valid
+        signatures of these voters.
+
+        Raises ProblemError if a majority refuses with the same code, or if the only reachable node reports such a
+        refusal. Otherwise it raises NoQuorumError if no majority signs the same text.
+        """
+        return await self._connection.signed(path, parameters, Voters.parse(voters), asks_all=True)
+
+    async def fix_sessions(self, *, account: IdLike | None = None, **read: Unpack[ReadOptions]) -> Table[FixSession]:
+        """Returns the trading and drop copy sessions with their numbers, sorted by their CompIDs."""
+        return documents_of(
+            await self._connection.read("/v1/fix/sessions", read, account=self._connection.account(account)),
+            "FixSession",
+        )
+
+
+def _book_of_snapshot(snapshot: Mapping[str, Any], least_index: int) -> BookTable:
+    """Converts the snapshot of a feed into a book whose log index is at least `least_index`.
+
+    The snapshot's own index is that of the book's last change, which may be lower.
+    """
+    names = ("bids", "asks") if snapshot.get("status") == "trading" else ("status", "indication", "bids", "asks")
+    fields = {name: snapshot[name] for name in names if snapshot.get(name) is not None}
+    return BookTable(book=snapshot["symbol"], log_index=max(snapshot["log_index"], least_index), **fields)
