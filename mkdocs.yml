@@ -109,29 +109,12 @@ nav:
       - retries.md
       - back-end.md
       - linked-orders.md
-      - order-files.md
       - history.md
-      - fix.md
-      - sandbox.md
-      - in-memory.md
       - engine.md
-      - Programs for Binance:
-          - binance/index.md
-          - binance/failures.md
-          - binance/ccxt.md
-          - binance/freqtrade.md
-          - binance/hummingbot.md
-          - binance/nautilus-trader.md
-          - binance/python-binance.md
-          - binance/binance-sdk-spot.md
-          - binance/binance-connector.md
-          - binance/cryptofeed.md
   - Operate:
       - Markets:
           - prediction-market.md
-          - maker.md
           - power.md
-          - group.md
           - money.md
           - schedules.md
           - contracts.md
@@ -153,18 +136,46 @@ nav:
           - operating/compose.md
           - operating/kubernetes.md
           - operating/distance.md
-          - operating/sharding.md
   - Emergencies:
       - operating/emergencies.md
       - operating/lost-majority.md
       - operating/replacing-a-machine.md
       - operating/disk-full.md
-      - operating/damaged-history.md
       - operating/lost-key.md
   - Concepts:
       - concepts.md
       - promises.md
       - check-the-venue.md
+  - Extras:
+      - The sandbox:
+          - sandbox.md
+          - in-memory.md
+          - reference/sandbox.md
+          - reference/in-memory.md
+      - Binance's API:
+          - binance/index.md
+          - binance/clients.md
+          - binance/failures.md
+          - reference/binance.md
+      - FIX:
+          - fix.md
+          - reference/fix.md
+      - Order and price files:
+          - order-files.md
+          - reference/order-files.md
+          - reference/price-files.md
+      - Classes and rosters:
+          - group.md
+          - reference/rosters.md
+      - The maker:
+          - maker.md
+          - reference/maker.md
+      - Shards:
+          - operating/sharding.md
+          - reference/gateway.md
+      - Simulator and benchmarks:
+          - simulator.md
+          - benchmarks.md
   - Reference:
       - order-semantics.md
       - reference/commands.md
@@ -176,8 +187,6 @@ nav:
           - reference/websocket.md
           - reference/binary.md
           - reference/stamps.md
-          - reference/fix.md
-          - reference/binance.md
       - Python:
           - reference/python-client.md
           - reference/python-modules.md
@@ -186,17 +195,10 @@ nav:
           - reference/waits.md
           - reference/watch.md
           - reference/instances.md
-          - reference/in-memory.md
           - reference/engine.md
-      - Markets and data:
+      - Markets:
           - reference/markets.md
-          - reference/maker.md
-          - reference/rosters.md
           - reference/pages.md
-          - reference/history.md
-          - reference/order-files.md
-          - reference/price-files.md
-          - reference/sandbox.md
       - Machines:
           - reference/configuration.md
           - reference/node.md
@@ -205,9 +207,7 @@ nav:
           - reference/proxies.md
           - reference/deployment-files.md
           - reference/backups.md
-          - reference/history-file.md
           - reference/database.md
-          - reference/gateway.md
           - reference/older-venues.md
           - operating/capacity.md
   - Inside:
@@ -220,6 +220,4 @@ nav:
       - serving.md
       - sending.md
       - pysyncobj.md
-      - simulator.md
-      - benchmarks.md
       - comparison.md

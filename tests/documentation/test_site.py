@@ -182,11 +182,12 @@ def test_including_a_missing_file_fails_the_build(hook):
         rendered('[The rules](../deploy/alert.yml "code")')
 
 
-def test_each_binance_client_page_includes_the_tested_example():
+def test_the_section_of_each_binance_client_includes_the_tested_example():
+    page = (PROJECT_FOLDER / "docs" / "binance" / "clients.md").read_text(encoding="utf-8")
+    sections = {text.split()[0].replace("_", "-"): text for text in page.split("\n## ")}
     for client in CLIENTS:
         marker = f'](../../{client.example.relative_to(PROJECT_FOLDER)} "code")\n'
-        page = PROJECT_FOLDER / "docs" / "binance" / f"{client.package.replace('_', '-')}.md"
-        assert marker in page.read_text(encoding="utf-8")
+        assert marker in sections[client.package.replace("_", "-")]
 
 
 def test_links_in_an_included_file_are_rewritten_to_site_pages(hook, tmp_path, monkeypatch):

@@ -28,7 +28,7 @@ def require_sqlite() -> None:
 
 def recover_as_documented(folder: Path) -> None:
     """Runs the manual's commands in the folder of a history. They make `adopted.sqlite` of the damaged file."""
-    manual = (PROJECT_FOLDER / "docs" / "operating" / "damaged-history.md").read_text()
+    manual = (PROJECT_FOLDER / "docs" / "operating" / "history.md").read_text()
     (commands,) = [block for block in re.findall(r"```bash\n(.*?)```", manual, re.DOTALL) if ".recover" in block]
     done = _run(commands, folder)
     assert (done.returncode, done.stderr) == (0, "")
