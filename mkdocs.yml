@@ -191,8 +191,6 @@ nav:
           - reference/python-client.md
           - reference/python-modules.md
           - reference/connections.md
-          - reference/retries.md
-          - reference/waits.md
           - reference/watch.md
           - reference/instances.md
           - reference/engine.md

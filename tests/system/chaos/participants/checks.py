@@ -39,7 +39,8 @@ def lack_of_progress(trader: Trader, calls: Sequence[Call], since: float) -> str
 def first_error(calls: Sequence[Call], *, hangs: bool = False) -> str | None:
     """A copy's report counts as an error too, since it lacks the trades.
 
-    If a node `hangs`, HAProxy leaves it after up to 4 s. A command may expire meanwhile: see docs/reference/waits.md.
+    If a node `hangs`, HAProxy leaves it after up to 4 s. A command may expire meanwhile: see the client's waits
+    in docs/reference/connections.md.
     """
     expected = ("accepted", "submission_expired", "outcome_unknown") if hangs else ("accepted",)
     return next((described(call) for call in calls if call.outcome not in expected), None)
