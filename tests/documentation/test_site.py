@@ -120,9 +120,11 @@ def test_every_type_of_the_client_is_explained_in_its_reference(site):
     page = text_of(site, "reference/python-client.html")
     reference = references.client.render()
     types = set(re.findall(r"\]\(#(\w+)\)", reference))
-    assert {"order", "report", "orderbook", "commandlike", "readoptions", "verification", "indication"} <= types
+    assert {"commandlike", "readoptions", "verification", "syncbook"} <= types
+    for link in ("[Order](http.md#order)", "[Report](http.md#report)", "[OrderBook](http.md#orderbyorderbook)"):
+        assert link in reference
     assert [name for name in types if f'id="{name}"' not in page] == []
-    for field in ("leaves_quantity", "market_protection", "public_key", "valid_for_s"):
+    for field in ("market_protection", "public_key", "valid_for_s"):
         assert f"<code>{field}</code>" in page
 
 
