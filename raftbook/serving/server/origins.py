@@ -40,7 +40,9 @@ _PREFLIGHT_HEADERS: Final = {
     "Access-Control-Max-Age": "600",
     "Vary": "Origin",
 }
-_FORWARDED: Final = frozenset((b"forwarded", b"x-forwarded-for", b"x-real-ip"))
+_FORWARDED: Final = frozenset(
+    (b"forwarded", b"x-forwarded-for", b"x-forwarded-host", b"x-forwarded-proto", b"x-real-ip")
+)
 _UNKNOWN_PROXY: Final = (
     "this request came through a proxy, but the node requires no keys, so each visitor would be an administrator; set "
     "require_keys = true in [security], or proxy_has_login = true if the proxy lets only administrators in"
