@@ -123,7 +123,7 @@ simulate: $(VENV)/ready
 
 # Finds a seed that fails without each remedy, and writes the table of DESIGN.md. Takes some minutes.
 remedies: $(VENV)/ready
-	$(BIN)/raftbook simulate --remedies --write raftbook/trials/simulation/DESIGN.md
+	$(BIN)/raftbook simulate --remedies --write raftbook/extras/simulator/DESIGN.md
 
 # CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens. CHAOS="--door participants --seeds 1-20"
 # and CHAOS="--scenario main-job" run only participants; see docs/testing.md.

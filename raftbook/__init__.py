@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raftbook.client import RaftbookClient, SyncClient, connect
     from raftbook.errors import RaftbookError
     from raftbook.instance.handle import Instance
-    from raftbook.sandbox.memory.exchange import in_memory
+    from raftbook.extras.sandbox.memory.exchange import in_memory
 
 __version__ = "0.14.0"
 

@@ -15,7 +15,7 @@ import pytest
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ("raftbook", "raftbook_bench", "cli")
+PACKAGES = ("raftbook", "raftbook.extras.bench", "cli")
 
 
 def read_tree() -> dict[str, str]:
@@ -35,7 +35,7 @@ OPTIONAL = [name for name, words in TREE.items() if "OPTIONAL:" in words]
 ENGINE = "raftbook.engine"
 DOORS = "raftbook.serving.doors"
 DOOR_UNITS = (DOORS, "raftbook.instance.endpoints")
-STOCK_NODE = "raftbook_bench.kit.stock_node"
+STOCK_NODE = "raftbook.extras.bench.kit.stock_node"
 
 KEPT_APART = (
     # A program that only trades must not load a node.
@@ -43,14 +43,14 @@ KEPT_APART = (
         "raftbook.client",
         ("raftbook.cluster.replication", "raftbook.cluster.member", "raftbook.cluster.node", "raftbook.cluster.config"),
     ),
-    ("raftbook.trials.simulation.workload", ("raftbook.serving.server", "raftbook.serving.desk")),
-    ("raftbook.serving.doors.v1", ("raftbook.serving.doors.binance", "raftbook.serving.doors.fix")),
-    ("raftbook.serving.doors.binance", ("raftbook.serving.doors.v1", "raftbook.serving.doors.fix")),
-    ("raftbook.serving.doors.fix", ("raftbook.serving.doors.v1", "raftbook.serving.doors.binance")),
+    ("raftbook.extras.simulator.workload", ("raftbook.serving.server", "raftbook.serving.service")),
+    ("raftbook.serving.api", ("raftbook.extras.binance", "raftbook.extras.fix")),
+    ("raftbook.extras.binance", ("raftbook.serving.api", "raftbook.extras.fix")),
+    ("raftbook.extras.fix", ("raftbook.serving.api", "raftbook.extras.binance")),
     # The simulator drives it too.
     (
-        "raftbook.serving.doors.fix.protocol",
-        ("raftbook.cluster.node", "raftbook.serving.server", "raftbook.serving.desk"),
+        "raftbook.extras.fix.protocol",
+        ("raftbook.cluster.node", "raftbook.serving.server", "raftbook.serving.service"),
     ),
     (STOCK_NODE, PACKAGES),
 )
@@ -63,7 +63,7 @@ PYSYNCOBJ_IMPORTERS = (
     "raftbook.cluster.replication.syncobj",
     # Stock PySyncObj as the benchmark's yardstick: a script of its own process, which imports nothing of raftbook,
     # since syncobj changes PySyncObj for all of a process.
-    "raftbook_bench.kit.stock_node",
+    "raftbook.extras.bench.kit.stock_node",
 )
 
 
@@ -160,7 +160,7 @@ ENTRY_POINTS = {
         "raftbook.client",
         "raftbook.errors",
         "raftbook.instance.handle",
-        "raftbook.sandbox.memory.exchange",
+        "raftbook.extras.sandbox.memory.exchange",
     },
     "raftbook.__main__": {"cli.main"},
 }
@@ -212,7 +212,7 @@ def test_protocol_handlers_import_node_internals_only_for_node_status_and_signin
         name.removeprefix("raftbook.serving.doors.")
         for name, imported in own_imports()
         if within(name, DOOR_UNITS)
-        and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.desk.service"])
+        and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.service.node"])
     }
     signing = {"v1.signed.notes", "v1.signed.relay", "v1.stream.checkpoint_watch"}
     telling = {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.venue.needs"}
@@ -308,15 +308,15 @@ MATCHING = "raftbook.engine.trading.matching"
         ("raftbook.cluster.replication.syncobj", "import pickle", ["pickle"]),
         (STOCK_NODE, "from pysyncobj import SyncObj", []),
         (STOCK_NODE, "from raftbook.vocabulary import encode_command", ["raftbook.vocabulary"]),
-        ("raftbook_bench.stock", "from pysyncobj import SyncObj", ["pysyncobj"]),
-        ("raftbook_bench.kit.load", "from cli.main import app", ["cli.main"]),
-        ("raftbook.serving.desk.reception", "from raftbook.cluster.node.service import NodeService", []),
+        ("raftbook.extras.bench.stock", "from pysyncobj import SyncObj", ["pysyncobj"]),
+        ("raftbook.extras.bench.kit.load", "from cli.main import app", ["cli.main"]),
+        ("raftbook.serving.service.batcher", "from raftbook.cluster.node.service import NodeService", []),
         (
             "raftbook.cluster.node.service",
-            "from raftbook.serving.desk import reception",
-            ["raftbook.serving.desk.reception"],
+            "from raftbook.serving.service import reception",
+            ["raftbook.serving.service.batcher"],
         ),
-        ("raftbook.trials.simulation.workload", "import raftbook.serving.desk", ["raftbook.serving.desk"]),
+        ("raftbook.extras.simulator.workload", "import raftbook.serving.service", ["raftbook.serving.service"]),
         ("raftbook.client", "from cli.main import app", ["cli.main"]),
         ("cli.main", "from marshal import loads", ["marshal"]),
     ],

@@ -219,8 +219,8 @@ def test_all_code_that_is_marked_pure_is_pure():
         "raftbook.cluster.intake",
         "raftbook.cluster.member.gossip",
         "raftbook.records.history.money.sums",
-        "raftbook.serving.doors.fix.protocol.session",
-        "cli.follow.tables",
+        "raftbook.extras.fix.protocol.session",
+        "cli.extras.follow.tables",
     ],
 )
 def test_the_check_recognises_every_way_to_mark_code_as_pure(name):

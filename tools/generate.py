@@ -21,7 +21,7 @@ from msgspec.structs import fields
 from raftbook.engine import is_compiled
 from raftbook.formats.json import answers
 from raftbook.formats.json.forms import FORMS
-from raftbook.serving.doors.v1.http import answers as http_answers
+from raftbook.serving.api.http import answers as http_answers
 from raftbook.vocabulary.fields import Time
 from raftbook.vocabulary.types import EventKind, OrderStatus, OrderType, Role, Side, TimeInForce, TradingStatus
 

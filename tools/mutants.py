@@ -92,8 +92,8 @@ ORDERS: Final = Part(
         "tests/cluster/member/test_gossip.py",
         "tests/cluster/member/test_waiting_orders.py",
         "tests/engine/test_stamps.py",
-        "tests/serving/desk/test_stamping.py",
-        "tests/serving/doors/v1/test_stamps.py",
+        "tests/serving/service/test_stamping.py",
+        "tests/serving/api/test_stamps.py",
         "tests/client/test_*sender.py",
         "tests/tape/test_*.py",
     ),
@@ -143,7 +143,7 @@ REMOVAL: Final = Part(
     (
         "tests/cluster/member/test_removed_nodes.py",
         "tests/cluster/member/test_voters.py",
-        "tests/serving/doors/v1/http/test_large_batches.py",
+        "tests/serving/api/http/test_large_batches.py",
     ),
 )
 """When a node may be removed, what it may still do, and when it stops. Raft's share is in ORDERS."""
@@ -159,10 +159,10 @@ CLOCKS: Final = Part(
     (
         "tests/cluster/member/test_clocks.py",
         "tests/cluster/member/test_voters.py",
-        "tests/trials/simulation/test_clocks.py",
+        "tests/extras/simulator/test_clocks.py",
         "tests/security/test_keys_authentication.py",
         "tests/serving/test_wrong_clocks.py",
-        "tests/serving/doors/v1/test_mass_events.py",
+        "tests/serving/api/test_mass_events.py",
         "tests/client/test_cluster_clock.py",
     ),
 )
@@ -203,10 +203,10 @@ FOLDERS: Final = {
             "tests/engine/test_*.py",
             "tests/queries/test_*.py",
             "tests/tape/test_ended_books.py",
-            "tests/serving/doors/v1/stream/test_stream.py",
+            "tests/serving/api/stream/test_stream.py",
             "tests/cluster/node/test_replaced_states.py",
-            *(f"tests/serving/doors/{name}.py" for name in ("test_ended_instruments", "fix/test_corrections")),
-            *(f"tests/serving/doors/v1/test_{name}.py" for name in ("stamps", "adjustments")),
+            *(f"tests/serving/interfaces/{name}.py" for name in ("test_ended_instruments", "fix/test_corrections")),
+            *(f"tests/serving/api/test_{name}.py" for name in ("stamps", "adjustments")),
         ),
     ),
     "member": Part(
@@ -214,26 +214,26 @@ FOLDERS: Final = {
         (
             "tests/cluster/member/test_*.py",
             "tests/cluster/node/test_*.py",
-            *(f"tests/trials/simulation/test_{name}.py" for name in ("feature_level", "divergence", "full_disks")),
-            *(f"tests/serving/doors/{name}.py" for name in ("fix/test_trading", "v1/test_refused_orders")),
-            "tests/serving/doors/v1/stream/test_binary.py",
+            *(f"tests/extras/simulator/test_{name}.py" for name in ("feature_level", "divergence", "full_disks")),
+            *(f"tests/serving/interfaces/{name}.py" for name in ("fix/test_trading", "v1/test_refused_orders")),
+            "tests/serving/api/stream/test_binary.py",
         ),
     ),
     "desk": Part(
         folder("serving.desk"),
         (
-            "tests/serving/desk/test_*.py",
+            "tests/serving/service/test_*.py",
             "tests/serving/test_*.py",
-            "tests/serving/doors/test_*.py",
-            "tests/serving/doors/v1/test_*.py",
-            "tests/serving/doors/v1/*/test_*.py",
+            "tests/serving/interfaces/test_*.py",
+            "tests/serving/api/test_*.py",
+            "tests/serving/api/*/test_*.py",
             "tests/security/test_*.py",
             *(
-                f"tests/binance/test_{name}.py"
+                f"tests/extras/binance/test_{name}.py"
                 for name in ("account*", "contracts", "lists", "order_changes", "streams")
             ),
-            *(f"tests/serving/doors/fix/test_{name}.py" for name in ("door", "operating", "trading")),
-            "tests/serving/sharding/test_stream.py",
+            *(f"tests/extras/fix/test_{name}.py" for name in ("door", "operating", "trading")),
+            "tests/extras/shards/test_stream.py",
             "tests/instance/test_empty_updates.py",
         ),
     ),

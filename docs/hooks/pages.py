@@ -32,7 +32,7 @@ PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "raftbook/client/SENDING.md": "sending.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
     "raftbook/cluster/replication/PYSYNCOBJ.md": "pysyncobj.md",
-    "raftbook/trials/simulation/DESIGN.md": "simulator.md",
+    "raftbook/extras/simulator/DESIGN.md": "simulator.md",
 }
 """The pages of the files outside docs/, for links to them."""
 

@@ -2,7 +2,7 @@
 """Executes the commands about API keys.
 
 The exchange keeps the keys, so that all nodes have the same ones, but does not use them itself. The node that receives
-a request checks who signed it, and what the key allows (desk/keys.py).
+a request checks who signed it, and what the key allows (service/keys.py).
 """
 
 from __future__ import annotations

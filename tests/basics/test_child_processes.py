@@ -13,7 +13,7 @@ import pytest
 from raftbook import __version__
 from raftbook.basics.child_processes import import_path, spawning
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.questions import FindExtent
+from raftbook.records.history.lookups import FindExtent
 from tests.support.single_node import single_node
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -32,7 +32,7 @@ def users_folder(tmp_path, monkeypatch):
 
 @pytest.mark.wide
 async def test_the_history_process_ignores_python_files_in_the_working_folder(users_folder, monkeypatch):
-    monkeypatch.setattr("raftbook.cluster.node.history_keeper.subprocess", subprocess)  # A real start, not a fork.
+    monkeypatch.setattr("raftbook.cluster.node.history_client.subprocess", subprocess)  # A real start, not a fork.
     monkeypatch.syspath_prepend(users_folder)  # As in a program that was started with `python -m`.
     async with single_node(users_folder / "data") as service:
         await service.history.ask(FindExtent(), Extent, timeout_s=60)
@@ -61,6 +61,6 @@ def test_the_import_path_is_unchanged_if_the_working_folder_is_the_project_root(
 
 
 def test_only_one_module_starts_python_processes():
-    sources = [path for folder in ("raftbook", "raftbook_bench", "cli") for path in (ROOT / folder).rglob("*.py")]
+    sources = [path for folder in ("raftbook", "raftbook.extras.bench", "cli") for path in (ROOT / folder).rglob("*.py")]
     starting = re.compile(r"sys\.executable|import multiprocessing")
     assert [path.name for path in sources if starting.search(path.read_text())] == ["child_processes.py"]

@@ -18,7 +18,7 @@ from raftbook.basics.garbage_collector import (
 )
 from raftbook.serving.process.node_app import server_of
 from raftbook.serving.process.running import new_event_loop
-from raftbook_bench.kit.load import client_frame
+from raftbook.extras.bench.kit.load import client_frame
 from tests.support.server import free_listener
 from tests.support.single_node import single_node
 

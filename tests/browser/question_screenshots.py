@@ -18,7 +18,7 @@ from random import Random
 from PIL import Image
 from playwright.async_api import Page, async_playwright
 
-from raftbook.serving.group.pseudonyms import pseudonym_of
+from raftbook.extras.classroom.pseudonyms import pseudonym_of
 from tests.browser.chromium import launch, save_small
 from tests.browser.conftest import DESK, PHONE
 from tests.browser.test_questions import question, venue_of_questions

@@ -16,7 +16,7 @@ from playwright.async_api import expect
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.sandbox import Sandbox
-from raftbook.serving.doors.v1.page import page_routes
+from raftbook.serving.api.page import page_routes
 from tests.browser.conftest import ASSETS, DEPOSITS, INSTRUMENTS, Pages
 from tests.browser.operator_screenshots import QUESTION
 from tests.browser.test_venue import order

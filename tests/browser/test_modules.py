@@ -14,7 +14,7 @@ import pytest_asyncio
 
 from raftbook.market_data.candles import CANDLE_INTERVALS, SECOND_NS
 from raftbook.security import signing
-from raftbook.serving.doors.v1.page import load_assets
+from raftbook.serving.api.page import load_assets
 from raftbook.vocabulary.types import Role
 from tests.support.number_cases import IN_OTHER_UNITS, NO_NUMBERS, READ, UNITS
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from playwright.async_api import Browser, Page
 
-    from raftbook.trials.processes.local_cluster import LocalCluster
+    from raftbook.extras.local_cluster.local_cluster import LocalCluster
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 

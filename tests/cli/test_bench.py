@@ -24,14 +24,14 @@ import pytest
 from rich.console import Console
 from websockets.asyncio.server import serve
 
-from cli.display import bench_report as report
+from cli.extras import bench_report as report
 from raftbook.basics.child_processes import spawning
 from raftbook.engine import Exchange, NewOrder, ReplaceOrder, TimeInForce, Trade
 from raftbook.errors import BusyError
 from raftbook.formats.json import dumps, report_to_json
 from raftbook.serving.server.formats.problems import problem_json
-from raftbook.trials.simulation.workload import OrderFlow
-from raftbook_bench import (
+from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.extras.bench import (
     age,
     binance,
     client,
@@ -47,11 +47,11 @@ from raftbook_bench import (
     recovery,
     shards,
 )
-from raftbook_bench.attacks import Ground, one_order_takes_one_level
-from raftbook_bench.engine import BareBook, bare_command
-from raftbook_bench.kit import processes
-from raftbook_bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
-from raftbook_bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, over_rounds, percentile
+from raftbook.extras.bench.attacks import Ground, one_order_takes_one_level
+from raftbook.extras.bench.engine import BareBook, bare_command
+from raftbook.extras.bench.kit import processes
+from raftbook.extras.bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
+from raftbook.extras.bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, over_rounds, percentile
 from tests.support.postgres import NEEDS_POSTGRES, postgres
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.waiting import until
@@ -530,7 +530,7 @@ def test_invalid_benchmark_options_exit_with_2_and_an_explanation(raftbook, argu
 
 def test_the_stock_baseline_imports_pysyncobj_without_raftbooks_patches():
     """raftbook's `replication.syncobj` changes PySyncObj for the whole process that imports it."""
-    code = "import raftbook_bench.kit.processes, raftbook_bench.kit.stock_node, sys; print(*sys.modules)"
+    code = "import raftbook.extras.bench.kit.processes, raftbook.extras.bench.kit.stock_node, sys; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert "pysyncobj" in loaded.stdout.split()
     assert "raftbook.cluster.replication.syncobj" not in loaded.stdout.split()

@@ -1,4 +1,4 @@
-"""`raftbook demo` with real nodes. tests/trials/processes shows that its check finds what is wrong."""
+"""`raftbook demo` with real nodes. tests/extras/local_cluster shows that its check finds what is wrong."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from pathlib import Path
 
 import pytest
 
-from cli.commands.demo import temporary_folder
-from cli.demo.partition import Partition
+from cli.extras.demo.command import temporary_folder
+from cli.extras.demo.partition import Partition
 from raftbook.client import connect
 from raftbook.errors import ConfigError
-from raftbook.trials.processes.local_cluster import NodeFailedError
+from raftbook.extras.local_cluster.local_cluster import NodeFailedError
 from tests.cli.command_line import PROJECT_ROOT, environment
 
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from cli.files.bulk_submission import BulkSubmission, LostAnswers
-from cli.files.order_file import FileCommand
-from cli.files.repeats import repeated_lines
-from tests.serving.sharding.conftest import client, market, symbols  # noqa: F401 (fixtures)
+from cli.extras.files.bulk_submission import BulkSubmission, LostAnswers
+from cli.extras.files.order_file import FileCommand
+from cli.extras.files.repeats import repeated_lines
+from tests.extras.shards.conftest import client, market, symbols  # noqa: F401 (fixtures)
 from tests.support.sample_orders import order
 
 # ruff: noqa: F811

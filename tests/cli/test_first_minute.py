@@ -9,7 +9,7 @@ import shlex
 import pytest
 from typer.testing import CliRunner
 
-from cli.commands.demo import next_command
+from cli.extras.demo.command import next_command
 from cli.common.first_guesses import GUESSES
 from cli.main import app
 from tests.cli.served_node import served_node

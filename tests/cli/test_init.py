@@ -18,7 +18,7 @@ from raftbook.basics import durable_files
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.cluster.maintenance.joining import authority_of
 from raftbook.errors import CertificateError
-from raftbook.maker.rule import money_needed
+from raftbook.extras.maker.rule import money_needed
 from raftbook.security.certificate_files import read_certificates
 from raftbook.security.certificates import hosts_of
 from raftbook.security.signing import derive_public_key, parse_key

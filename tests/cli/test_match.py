@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from typer.testing import CliRunner
 
-from cli.files.matcher import Matcher
+from cli.extras.files.matcher import Matcher
 from cli.main import app
-from raftbook.formats.order_files import Line, OrderFileReader
-from raftbook.formats.order_files.lines import MAX_LINE_BYTES
-from raftbook.formats.order_files.streams import CHUNK_BYTES, read_batches
+from raftbook.extras.files.orders import Line, OrderFileReader
+from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
+from raftbook.extras.files.orders.streams import CHUNK_BYTES, read_batches
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
 ACME = "ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1"

@@ -14,17 +14,17 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.display.errors import WrongUsageError
-from cli.files import bulk_submission, repeats
-from cli.files.bulk_submission import BulkSubmission, LostAnswers
-from cli.files.order_file import OrderFile
+from cli.extras.files import bulk_submission, repeats
+from cli.extras.files.bulk_submission import BulkSubmission, LostAnswers
+from cli.extras.files.order_file import OrderFile
 from cli.main import app
 from raftbook.client import RaftbookClient, connect
 from raftbook.formats.json import value_of_field
-from raftbook.formats.order_files import OrderFileReader
+from raftbook.extras.files.orders import OrderFileReader
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 from tests.cli.command_line import PROJECT_ROOT, SMALL_RESERVE, environment
 from tests.cli.served_node import served_node
-from tests.formats.order_files.made_workbooks import workbook
+from tests.extras.files.orders.made_workbooks import workbook
 from tests.support.prepared_processes import PreparedCluster
 
 ORDER = {"op": "new", "symbol": "ACME", "account": "a", "side": "buy", "price": "10", "quantity": "1"}

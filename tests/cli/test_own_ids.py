@@ -10,11 +10,11 @@ from typer.testing import CliRunner
 
 from cli.common.access import Access
 from cli.common.decimals import NodeDecimals
-from cli.files.bulk_submission import LostAnswers, _from_pipe
-from cli.files.order_file import OrderFile
+from cli.extras.files.bulk_submission import LostAnswers, _from_pipe
+from cli.extras.files.order_file import OrderFile
 from cli.main import app
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.order_files import OrderFileReader
+from raftbook.extras.files.orders import OrderFileReader
 
 NAMES = "op,order_id,side,quantity,price,account\n"
 TWO = "new,2,buy,1,50,ann\nnew,1,buy,1,51,ann\n"

@@ -15,7 +15,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.typed_numbers import read_number
 from tests.cli.served_node import served_node
 from tests.cli.test_match import match
-from tests.formats.order_files.test_forms import faults, read
+from tests.extras.files.orders.test_forms import faults, read
 
 BOTH = "'1,085' can mean 1085 or 1.085; write 1085 or 1.0850"
 ETH = {"symbol": "ETH", "price_decimals": 3, "quantity_decimals": 3}

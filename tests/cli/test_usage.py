@@ -134,8 +134,8 @@ class TestImports:
             "cli.commands.trading.market",
             "cli.commands.operating.node",
             "cli.commands.log",
-            "cli.commands.demo",
-            "cli.commands.bench",
+            "cli.extras.demo.command",
+            "cli.extras.bench",
         } & {*modules}
 
     def test_submit_imports_no_streaming_or_rendering_modules(self):

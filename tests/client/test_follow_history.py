@@ -39,7 +39,7 @@ async def trade_ids(stretches, count: int) -> tuple[list[int], str]:
 
 
 async def test_a_program_continues_from_a_stored_cursor_without_losing_or_repeating_a_row(client, monkeypatch):
-    monkeypatch.setattr("raftbook.serving.doors.v1.http.history.STRETCH_ITEMS", 4)
+    monkeypatch.setattr("raftbook.serving.api.http.history.STRETCH_ITEMS", 4)
     await client.submit_many(TRADE * 6)
     found, cursor, began = [], None, now()
     while len(found) < 6:
@@ -111,7 +111,7 @@ async def test_a_gap_behind_a_proxy_raises_an_error_that_claims_nothing_of_hidde
 
 
 async def test_the_loop_can_end_when_it_has_caught_up(client, monkeypatch):
-    monkeypatch.setattr("raftbook.serving.doors.v1.http.history.STRETCH_ITEMS", 4)
+    monkeypatch.setattr("raftbook.serving.api.http.history.STRETCH_ITEMS", 4)
     cursor = None
     for count, expected in (3, [1, 2, 3]), (0, []), (1, [4]):
         await client.submit_many(TRADE * count)

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.serving.desk.desk import Visit
-from raftbook.serving.desk.feeds.delivery import Delivery
-from raftbook.serving.desk.node_desk import NodeVisit
+from raftbook.serving.service.exchange_service import Visit
+from raftbook.serving.service.feeds.delivery import Delivery
+from raftbook.serving.service.on_node import NodeVisit
 from tests.client.commands import new, numbered
 from tests.client.test_feeds import said, scripted, snapshot
 from tests.support.sample_orders import ACME

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import InvalidKeyError
-from raftbook.serving.group.cards import link_of
+from raftbook.extras.classroom.cards import link_of
 from tests.support.keyed_venue import ALICE, READER, assert_refused, config_with_keys, venue_of
 
 LINK = link_of("https://game.invalid/class", "alice", ALICE)

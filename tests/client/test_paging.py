@@ -11,7 +11,7 @@ import raftbook
 from cli.main import app
 from raftbook.client import IncompleteWarning, paging, reads
 from raftbook.errors import ProblemError
-from raftbook.serving.doors.v1.http.market import MAX_BOOK_DEPTH, MAX_BOOK_ORDERS
+from raftbook.serving.api.http.market import MAX_BOOK_DEPTH, MAX_BOOK_ORDERS
 from tests.client.commands import new
 
 
@@ -118,7 +118,7 @@ async def test_a_full_depth_book_has_the_same_format_as_a_limited_book(client, s
     await client.submit_many([new("a0"), new("a1"), new("a2"), new("b0", side="sell", account="bob")])
     whole = [await client.book("ACME", level=level) for level in (2, 3)]
     monkeypatch.setattr(reads, "DEFAULT_DEPTHS", {2: 1, 3: 1})
-    monkeypatch.setattr("raftbook.serving.doors.v1.http.market.MAX_BOOK_ORDERS", 1)
+    monkeypatch.setattr("raftbook.serving.api.http.market.MAX_BOOK_ORDERS", 1)
     assert [await client.book("ACME", level=level, depth="all") for level in (2, 3)] == whole
 
 
@@ -133,7 +133,7 @@ async def test_a_whole_book_comes_from_another_node_if_the_first_dies_midway(cli
 
     monkeypatch.setattr(client, "at", after_a_death)
     monkeypatch.setattr(reads, "DEFAULT_DEPTHS", {3: 1})
-    monkeypatch.setattr("raftbook.serving.doors.v1.http.market.MAX_BOOK_ORDERS", 1)
+    monkeypatch.setattr("raftbook.serving.api.http.market.MAX_BOOK_ORDERS", 1)
     assert (await client.book("ACME", level=3, depth="all"), client.url) == (whole, nodes.second)
 
 

@@ -11,7 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.serving.desk.feeds import staleness
+from raftbook.serving.service.feeds import staleness
 from raftbook.serving.process.node_app import NodeApp
 from tests.client.commands import new
 from tests.client.two_nodes import NodeView

@@ -28,8 +28,8 @@ def command(dice):
 async def test_with_tiny_buffers_local_books_account_views_and_feeds_still_match_query_results(monkeypatch, seed):
     monkeypatch.setattr("raftbook.client.transport.shared_connection.MAX_UNREAD_BYTES", 2_000)
     monkeypatch.setattr("raftbook.client.watch._ROWS_PER_PAGE", 5)
-    monkeypatch.setattr("raftbook.serving.desk.feeds.delivery.SLICE_WRITES", 1)
-    monkeypatch.setattr("raftbook.serving.desk.feeds.delivery.SNAPSHOT_SLICE_BYTES", 64)
+    monkeypatch.setattr("raftbook.serving.service.feeds.delivery.SLICE_WRITES", 1)
+    monkeypatch.setattr("raftbook.serving.service.feeds.delivery.SNAPSHOT_SLICE_BYTES", 64)
     dice, fills = random.Random(seed), []
     limits = {"subscriber_backlog_bytes": 4096, "max_subscriptions_per_connection": 2}
     async with two_nodes(**limits) as nodes, RaftbookClient(nodes.first) as me, RaftbookClient(nodes.second) as judge:

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.serving.process.node_app import NodeApp
-from raftbook.trials.processes.tcp_proxy import TcpProxy
+from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 from tests.support.virtual_loop import Listener, virtual_loop

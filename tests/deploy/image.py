@@ -77,5 +77,5 @@ if __name__ == "__main__":
     root = build(Path(sys.argv[1]))
     (packages,) = root.glob("lib/python*/site-packages")
     assert (packages / "raftbook/cluster_configs/local-3.toml").is_file()
-    assert (packages / "raftbook/serving/doors/v1/web/index.html").is_file()
+    assert (packages / "raftbook/serving/pages/index.html").is_file()
     subprocess.run([root / "bin/raftbook", "--version"], check=True)

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tools import libraries
 
 pytestmark = pytest.mark.campaign

@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 import pytest
 from mkdocs.exceptions import PluginError
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.vocabulary.types import Reason
-from tests.binance.clients.environments import CLIENTS
+from tests.extras.binance.clients.environments import CLIENTS
 from tests.support.documented_commands import steps_of
 from tools import references
 

@@ -33,7 +33,7 @@ from raftbook.engine import (
     with_other_trades,
     with_trade,
 )
-from raftbook.trials.simulation.oracle.naive_broken_trades import OF_OTHER_TRADES
+from raftbook.extras.simulator.oracle.naive_broken_trades import OF_OTHER_TRADES
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, DAY_NS, DEBTS_LEVEL, MAX_INTEGER, REFUNDS_LEVEL
 from tests.engine.dense_flow import ACCOUNTS

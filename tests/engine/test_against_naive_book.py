@@ -46,7 +46,7 @@ from raftbook.engine import (
     Withdraw,
 )
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary.commands import PayDividend
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.adjustment_flow import OF_ADJUSTMENTS

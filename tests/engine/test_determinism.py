@@ -27,7 +27,7 @@ from raftbook.engine import (
     Uncross,
 )
 from raftbook.state_machine import StateMachine
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import decode_command, decode_entry, encode_entry, split_entry
 from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from raftbook.vocabulary.commands import DivisibleEntry

@@ -23,7 +23,7 @@ from raftbook.engine import (
 )
 from raftbook.engine.state.order import Order
 from raftbook.errors import LevelUnknownError
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 

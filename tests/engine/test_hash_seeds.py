@@ -15,7 +15,7 @@ PROJECT_ROOT = Path(raftbook.__file__).parents[1]
 DIGEST_PROGRAM = """
 import hashlib
 from raftbook.engine import Entry, Exchange, Run
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 
 flow = OrderFlow(7, symbols=("ACME", "BTC", "ETH"), accounts=("alice", "bob", "carol"))
 exchange, digest = Exchange(closed_orders_kept=100), hashlib.sha256()

@@ -27,7 +27,7 @@ from raftbook.engine import (
     TradingStatus,
     Uncross,
 )
-from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
 
 AUCTION = SetStatus("X", TradingStatus.AUCTION)
 UNCROSS = Uncross("X")

@@ -19,7 +19,7 @@ from raftbook.engine import (
     TimeInForce,
     Trade,
 )
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 
 HEADER = "row,op,id,side,price,qty,maker,kind"
 

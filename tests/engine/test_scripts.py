@@ -19,7 +19,7 @@ from raftbook.engine import (
     TimeInForce,
     TradingStatus,
 )
-from raftbook.trials.simulation.oracle.naive_exchange import NaiveExchange
+from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary.types import NO_ORIGIN
 from tests.engine.scripting import SEPARATOR, Session, run_script
 from tests.engine.side_by_side import assert_equal_sessions

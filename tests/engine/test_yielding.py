@@ -11,7 +11,7 @@ import pytest
 
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.engine.state.order import Order
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary.cbor import load_in_pieces
 from raftbook.vocabulary.yielding import let_others_run
 from tests.engine.exchanges import backed_exchange

@@ -10,9 +10,9 @@ from random import Random
 
 import pandas as pd
 
-from raftbook.sandbox.market.markets import pairs_of, usual_instruments, values_of
-from raftbook.sandbox.market.past import _backwards
-from raftbook.sandbox.market.prices import Prices
+from raftbook.extras.sandbox.market.markets import pairs_of, usual_instruments, values_of
+from raftbook.extras.sandbox.market.past import _backwards
+from raftbook.extras.sandbox.market.prices import Prices
 
 PAIRS = {"BTCUSDT": pairs_of(usual_instruments())["BTCUSDT"]}
 VALUES = values_of(PAIRS, {})

@@ -19,7 +19,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.security.signing import format_key
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.examples.test_marketplace import ADMIN, TRADE, secure_cluster
 from tests.support.waiting import until
 from tests.system.system_cluster import DEADLINE_S

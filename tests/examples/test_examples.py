@@ -16,9 +16,9 @@ import pytest
 import yaml
 
 from raftbook.sandbox import Sandbox
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
-from tests.binance.clients.environments import CLIENTS, EXAMPLES, GENERATOR, PYTHON, Client
-from tests.binance.clients.isolation import environment_of_client
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
+from tests.extras.binance.clients.environments import CLIENTS, EXAMPLES, GENERATOR, PYTHON, Client
+from tests.extras.binance.clients.isolation import environment_of_client
 from tests.support.documented_commands import steps_of
 from tests.system.chaos.capabilities import command_in_namespaces
 

@@ -21,7 +21,7 @@ import pytest
 import raftbook
 from raftbook.client.blocking import SyncSession
 from raftbook.errors import UnreachableError
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.support.waiting import block_until
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 

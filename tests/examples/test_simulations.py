@@ -12,8 +12,8 @@ import gymnasium
 import pytest
 from gymnasium.utils.env_checker import check_env
 
-from tests.binance.clients.environments import EXAMPLES
-from tests.sandbox.memory.test_copies import future, used_exchange
+from tests.extras.binance.clients.environments import EXAMPLES
+from tests.extras.sandbox.memory.test_copies import future, used_exchange
 
 pytestmark = pytest.mark.system
 

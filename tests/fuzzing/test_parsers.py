@@ -30,24 +30,24 @@ from raftbook.errors import (
     SnapshotError,
 )
 from raftbook.formats.binary.requests import encode_request, messages_of, read_requests
-from raftbook.formats.fix.codec import FieldError, GarbledError, Reader, TooLongError, framed_bytes
-from raftbook.formats.fix.orders import ORDER_KINDS, RefusedError, translated
+from raftbook.extras.fix.codec.codec import FieldError, GarbledError, Reader, TooLongError, framed_bytes
+from raftbook.extras.fix.codec.orders import ORDER_KINDS, RefusedError, translated
 from raftbook.formats.json import command_from_json, command_to_json, dumps
 from raftbook.formats.json.decimals import Decimals
-from raftbook.formats.order_files import OrderFileReader, with_decided_numbers
-from raftbook.formats.price_files import read_recording
+from raftbook.extras.files.orders import OrderFileReader, with_decided_numbers
+from raftbook.extras.files.prices import read_recording
 from raftbook.notary.checkpoints import Checkpoint, checkpoint_text
 from raftbook.notary.receipts import balance_text, check_receipt
 from raftbook.notary.voters import Voters
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import NONE
 from tests.cluster.replication.storage.test_snapshot_store import with_header
 from tests.cluster.replication.storage.test_write_ahead_log import N1, log_names, reopen, small_log
-from tests.formats.order_files.made_workbooks import workbook, zipped
-from tests.formats.order_files.test_fix_log import BUY, MESSAGES, log_of
-from tests.formats.order_files.test_forms import ALICE, BOB, JSON_LINES, TABLE
-from tests.formats.price_files.test_recording import CANDLE_FILES, TRADE_FILES
+from tests.extras.files.orders.made_workbooks import workbook, zipped
+from tests.extras.files.orders.test_fix_log import BUY, MESSAGES, log_of
+from tests.extras.files.orders.test_forms import ALICE, BOB, JSON_LINES, TABLE
+from tests.extras.files.prices.test_recording import CANDLE_FILES, TRADE_FILES
 from tests.support.signers import CLUSTER_ID, signed, voters
 from tests.support.strategies import commands
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from raftbook.serving.desk.feeds import delivery
+from raftbook.serving.service.feeds import delivery
 from raftbook.tape.records import encode_books
 from tests.instance.conftest import Venue
 

@@ -8,8 +8,8 @@ from collections import Counter
 
 import pytest
 
-from raftbook.serving.doors.v1.http import node_headers
-from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
+from raftbook.serving.api.http import node_headers
+from raftbook.serving.api.stream.checkpoint_watch import CheckpointWatch
 from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes, record_requests  # noqa: F401 (a fixture)
 from tests.instance.test_failed_nodes import FAULTS
 from tests.instance.test_lies import assert_sound

@@ -11,9 +11,9 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.notary.notes import Note
-from raftbook.serving.doors.v1.signed.tape import DATED_PATH, TapeHandlers
-from raftbook.serving.doors.v1.stream import session
-from raftbook.serving.doors.v1.stream.checkpoint_watch import CheckpointWatch
+from raftbook.serving.api.signed.tape import DATED_PATH, TapeHandlers
+from raftbook.serving.api.stream import session
+from raftbook.serving.api.stream.checkpoint_watch import CheckpointWatch
 from tests.instance.test_lies import assert_sound, forge_tapes
 from tests.instance.test_one_address import hide_others
 from tests.support.server import connected_to

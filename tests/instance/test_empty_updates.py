@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from raftbook.serving.desk.feeds import empty_updates
-from raftbook.serving.desk.feeds.empty_updates import LONGEST_HOLD_S
+from raftbook.serving.service.feeds import empty_updates
+from raftbook.serving.service.feeds.empty_updates import LONGEST_HOLD_S
 from raftbook.vocabulary.commands import CancelAfter, Tick
 from raftbook.vocabulary.types import SECOND_NS
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, READER

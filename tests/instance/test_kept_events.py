@@ -46,7 +46,7 @@ async def test_encoded_messages_are_not_cached_and_a_later_subscriber_gets_ident
         live = [await anext(feed) for _ in range(6)]
     assert cached() == [False] * 5 + [True]
 
-    monkeypatch.setattr("raftbook.serving.desk.feeds.delivery.STEP_EVENTS", 2)
+    monkeypatch.setattr("raftbook.serving.service.feeds.delivery.STEP_EVENTS", 2)
     monkeypatch.setattr("raftbook.records.feed.feed.EVENTS_A_STEP", 2)
     await asyncio.sleep(1)
     async with instance.client.feed("l3", "ACME", from_sequence=first) as feed:

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from raftbook.engine import Entry, EventKind, Exchange, Reason, Run
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 from tests.engine import scripting
 from tests.engine.dense_flow import DenseFlow
 from tests.market_data.following import CheckedSubscriber, FollowedSession

@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.cluster.replication.network.messages import WallClock
-from raftbook.serving.desk import keys
-from raftbook.serving.doors.fix import connection
-from tests.binance.conftest import open_market
-from tests.binance.signing import Trader
+from raftbook.serving.service import keys
+from raftbook.extras.fix import connection
+from tests.extras.binance.conftest import open_market
+from tests.extras.binance.signing import Trader
 from tests.support.fix_text import stamp, wire
 from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ALICE, venue_of

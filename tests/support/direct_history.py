@@ -11,7 +11,7 @@ from pathlib import Path
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
-from raftbook.sandbox.memory.history import MemoryHistory, answer_of
+from raftbook.extras.sandbox.memory.history import MemoryHistory, answer_of
 
 
 def answered(store: Store, question):

@@ -25,7 +25,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftbook.basics.listening import free_ports
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.support.waiting import block_until
 
 if TYPE_CHECKING:

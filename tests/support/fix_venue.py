@@ -7,7 +7,7 @@ import re
 import socket
 import time
 
-from raftbook.serving.doors.fix.door import FixDoor
+from raftbook.extras.fix.acceptor import FixDoor
 from raftbook.serving.process.node_app import server_of
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce

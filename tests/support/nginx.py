@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 import pytest
 
 from raftbook.basics.listening import free_ports
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence

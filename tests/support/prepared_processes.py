@@ -27,11 +27,11 @@ import msgspec
 
 from raftbook.basics import child_processes
 from raftbook.cluster.config import member_settings
-from raftbook.cluster.node import history_keeper
+from raftbook.cluster.node import history_client as history_keeper
 from raftbook.records.history.worker import process as history_process
 from raftbook.serving.process import node as node_process
-from raftbook.trials.processes import peer_routes
-from raftbook.trials.processes.local_cluster import LocalCluster
+from raftbook.extras.local_cluster import peer_routes
+from raftbook.extras.local_cluster.local_cluster import LocalCluster
 
 EVERY_LOG_IS_LARGE = "TEST_EVERY_LOG_IS_LARGE"
 """A node with this variable leaves a snapshot when it stops, however short its log and slow the machine are."""
@@ -45,16 +45,16 @@ _IMPORTED = [
         "cli.commands.operating.cluster",
         "cli.commands.log",
         "cli.commands.trading.market",
-        "cli.commands.match",
+        "cli.extras.files.match",
         "cli.commands.operating.node",
         "cli.commands.trading.orders",
     ),
     *(
-        "cli.commands.simulate",
+        "cli.extras.simulate",
         "cli.commands.trading.watch",
-        "cli.commands.bench",
-        "cli.commands.demo",
-        "cli.commands.top",
+        "cli.extras.bench",
+        "cli.extras.demo.command",
+        "cli.extras.top.command",
         "cli.display.errors",
     ),
     *("raftbook.serving.process.node", "raftbook.client.client", "raftbook.client.verification", "uvloop"),

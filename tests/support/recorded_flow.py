@@ -9,7 +9,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from raftbook.trials.processes.recorded_flow import read_commands
+from raftbook.extras.local_cluster.recorded_flow import read_commands
 from raftbook.vocabulary.commands import AddInstrument, Command
 from raftbook.vocabulary.types import Number
 

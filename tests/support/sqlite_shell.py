@@ -10,7 +10,7 @@ from typing import Final
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 
 _CACHE: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
 _PATH: Final = f"{_CACHE}/raftbook/sqlite/bin:{os.environ['PATH']}"

@@ -1,7 +1,7 @@
 """The end of every system test: the nodes are stopped, and what they left on disk is executed again.
 
 So the checks rely on nothing that a node says. A node that has compacted its log is compared by its snapshots and
-digests alone. Then another one must be a witness that has kept everything, for raftbook/trials/processes/log_check.py.
+digests alone. Then another one must be a witness that has kept everything, for raftbook/extras/local_cluster/log_check.py.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.cluster.offline import StoredNode
 from raftbook.state_machine import StateMachine
-from raftbook.trials.processes.log_check import check_logs, read_log, with_commands
+from raftbook.extras.local_cluster.log_check import check_logs, read_log, with_commands
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import Side
@@ -19,7 +19,7 @@ from raftbook.vocabulary.types import Side
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from raftbook.trials.processes.doors import HttpDoor
+    from raftbook.extras.local_cluster.interfaces import HttpDoor
     from tests.system.clients import Clients
     from tests.system.system_cluster import SystemCluster
 

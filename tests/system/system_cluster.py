@@ -10,9 +10,9 @@ import msgspec
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.cluster.config.cluster_file import load_config
-from raftbook.trials.processes.local_cluster import ACME
-from raftbook.trials.processes.peer_network import PeerNetwork
-from raftbook.trials.processes.tcp_proxy import TcpProxy
+from raftbook.extras.local_cluster.local_cluster import ACME
+from raftbook.extras.local_cluster.peer_network import PeerNetwork
+from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
 
 if TYPE_CHECKING:

@@ -9,9 +9,9 @@ import shutil
 import pytest
 from anyascii import anyascii
 
-from raftbook.serving.group.owners import key_name
-from raftbook.serving.group.roster import read_roster
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.classroom.owners import key_name
+from raftbook.extras.classroom.roster import read_roster
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.support.documented_commands import reader, steps_of
 
 pytestmark = pytest.mark.system
@@ -50,7 +50,7 @@ RUN_ELSEWHERE = {
     ("docs/sandbox.md", "pytest"): "tests/examples/test_examples.py",
     ("README.md", "pycon"): "tests/documentation/test_site.py",
     ("docs/engine.md", "pycon"): "tests/engine/test_library.py",
-    ("docs/in-memory.md", "pycon"): "tests/sandbox/memory/test_exchange.py",
+    ("docs/in-memory.md", "pycon"): "tests/extras/sandbox/memory/test_exchange.py",
     ("docs/market-maker.md", "pycon"): "tests/examples/test_market_maker.py",
 }
 """The test that runs a page's blocks of one kind. `make test-deploy` checks its own markers."""

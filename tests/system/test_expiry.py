@@ -1,4 +1,4 @@
-"""A real node that is idle wakes up for an expiry. tests/trials/simulation/test_expiry.py has the clusters."""
+"""A real node that is idle wakes up for an expiry. tests/extras/simulator/test_expiry.py has the clusters."""
 
 from __future__ import annotations
 

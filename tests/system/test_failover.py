@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from raftbook.trials.processes.doors import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpDoor
 from tests.support.waiting import until
 from tests.system.clients import PATIENT_WAIT_S, Clients, new_order
 from tests.system.raftbook_command import raftbook

@@ -13,11 +13,11 @@ import psycopg
 import pytest
 
 from cli.display.errors import WrongUsageError
-from cli.follow.drivers import Postgres
+from cli.extras.follow.drivers import Postgres
 from raftbook.client import connect
 from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError
-from raftbook.serving.doors.v1.http import history
-from raftbook.trials.processes.local_cluster import ACME
+from raftbook.serving.api.http import history
+from raftbook.extras.local_cluster.local_cluster import ACME
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 from tests.cli import test_follow as in_process
@@ -156,7 +156,7 @@ def assert_an_earlier_copy_is_converted(server):
     with served_node(*commands, prepare=in_process.adjust) as url, opened(server) as database:
         assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         as_last_release(database)
-        with opened(server) as reader, reader.transaction(), mock.patch("cli.follow.copier.PATIENCE_S", -1):
+        with opened(server) as reader, reader.transaction(), mock.patch("cli.extras.follow.copier.PATIENCE_S", -1):
             reader.execute("SELECT count(*) FROM fills")
             waited = in_process.follow(url, server.url, "--schema", SCHEMA)
         assert (waited.exit_code, "once no other program has them open" in waited.stderr) == (1, True)

@@ -12,8 +12,8 @@ import pytest
 
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.records.history.store import Store
-from raftbook.sandbox.handle import Sandbox
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.sandbox.handle import Sandbox
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.system.raftbook_command import command_of, environment
 
 pytestmark = pytest.mark.system

@@ -15,7 +15,7 @@ from raftbook.errors import FormerVotersError
 from raftbook.notary.notes import Note
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
-from raftbook.trials.processes.local_cluster import funded_market
+from raftbook.extras.local_cluster.local_cluster import funded_market
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 

@@ -13,7 +13,7 @@ import pytest
 from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
-from raftbook.trials.processes.local_cluster import ACME
+from raftbook.extras.local_cluster.local_cluster import ACME
 from raftbook.vocabulary.events import EventKind, OrderEvent
 from tests.support.prepared_processes import PreparedProcess
 from tests.support.waiting import until

@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import HistoryConfig, LimitsConfig
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER, LocalCluster
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER, LocalCluster
 from tests.support.small_file_system import fill, free_bytes, small_file_system
 from tests.support.waiting import until
 from tests.system.clients import new_order

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 from hypothesis import given
 
-from raftbook.trials.simulation.workload import OrderFlow
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import encode_item
 from raftbook.vocabulary.commands import CancelOrder, Malformed, NewOrder, ReplaceOrder

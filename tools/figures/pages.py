@@ -12,8 +12,8 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-from raftbook_bench import instances, participants
-from raftbook_bench.kit.measurement import three_digits
+from raftbook.extras.bench import instances, participants
+from raftbook.extras.bench.kit.measurement import three_digits
 
 Results: TypeAlias = dict[str, Any]
 Place: TypeAlias = tuple[str, str]

@@ -11,7 +11,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any, Final
 
-from raftbook.serving.doors.v1.page import load_assets
+from raftbook.serving.api.page import load_assets
 from raftbook.vocabulary.commands import COMMANDS
 from tools.references.http import openapi_document
 

@@ -59,7 +59,7 @@ def password(
 
 
 def _check_names(sender: str, target: str) -> None:
-    from raftbook.serving.doors.fix.protocol.logon import account_of
+    from raftbook.extras.fix.protocol.logon import account_of
 
     if account_of(sender) is None:
         raise WrongUsageError("SENDER must be ACCOUNT or ACCOUNT@NAME, each with 1 to 36 of A-Z a-z 0-9 . _ : -")

@@ -243,10 +243,10 @@ def follow(
     moment; it goes on where it was.
     """
     from cli.display.output import progress_bar
-    from cli.follow.copier import Copier
-    from cli.follow.database import Database
-    from cli.follow.drivers import driver_for
-    from cli.follow.lag import Lag
+    from cli.extras.follow.copier import Copier
+    from cli.extras.follow.database import Database
+    from cli.extras.follow.drivers import driver_for
+    from cli.extras.follow.lag import Lag
 
     lag, trades = Lag(tells_progress=not sys.stderr.isatty(), tells_end=not once), 0
     with closing(driver_for(target, schema)) as driver, progress_bar("trades copied", None) as advance:

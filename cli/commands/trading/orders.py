@@ -108,16 +108,16 @@ def submit(
     if words:
         order = with_words(order, words)
     if file is not None:
-        from cli.files.order_file import FileOptions
+        from cli.extras.files.order_file import FileOptions
 
         _check_options_with_file(context)
         given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful)
         if dry_run:
-            from cli.files.dry_run import dry_run_file
+            from cli.common.dry_run import dry_run_file
 
             dry_run_file(file, given, access=access, output=output)
         else:
-            from cli.files.bulk_submission import submit_file
+            from cli.extras.files.bulk_submission import submit_file
 
             submit_file(file, given, access=access, output=output)
         return
@@ -134,7 +134,7 @@ def submit(
 
     linked = list_of(order, links, NodeDecimals(access))
     if dry_run:
-        from cli.files.dry_run import dry_run_order
+        from cli.common.dry_run import dry_run_order
 
         dry_run_order(linked or {"op": "new", **order}, access=access, output=output)
     else:

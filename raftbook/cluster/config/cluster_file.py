@@ -191,7 +191,7 @@ def shipped_configs() -> dict[str, Traversable]:
 
 
 def shipped_shard_maps() -> dict[str, Traversable]:
-    """Returns the built-in shard maps by name, for raftbook/serving/sharding."""
+    """Returns the built-in shard maps by name, for raftbook/extras/shards."""
     return _toml_files(_shipped_folder() / "shards")
 
 

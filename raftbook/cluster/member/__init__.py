@@ -2,5 +2,5 @@
 
 The caller tells `Member` what happens: a message, a synced batch, a timer or a submission. The member decides what to
 do. It owns no socket, thread, file handle or clock. `raftbook.cluster.node` drives it with asyncio, and
-`raftbook.trials.simulation` runs the same code in virtual time.
+`raftbook.extras.simulator` runs the same code in virtual time.
 """

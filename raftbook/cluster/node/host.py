@@ -14,7 +14,7 @@ from random import Random
 from raftbook.basics.garbage_collector import RegularLooks
 from raftbook.basics.systems import CAN_FORK
 from raftbook.cluster.node.forked_child import Fork, ForkedWriter, WriterInPlace
-from raftbook.cluster.node.history_keeper import HistoryKeeper
+from raftbook.cluster.node.history_client import HistoryKeeper
 from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.node.log_writer import Worker, WorkerThread
 from raftbook.cluster.node.snapshots import Prepare, prepare

@@ -16,7 +16,7 @@ from raftbook.basics.child_processes import how_it_ended, module_command, with_i
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.systems import socket_pair, start_python
 from raftbook.records.history.extent import Span
-from raftbook.records.history.questions import Items
+from raftbook.records.history.lookups import Items
 from raftbook.records.history.worker.messages import Frames, Missing, frame
 from raftbook.security.logs import cause_of
 

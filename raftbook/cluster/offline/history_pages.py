@@ -19,7 +19,7 @@ from raftbook.basics.systems import parent_connection
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.items import CHANGES_LEVEL, log_index_of
-from raftbook.records.history.questions import Items
+from raftbook.records.history.lookups import Items
 from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.worker.messages import Frames, Missing, frame

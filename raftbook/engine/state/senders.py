@@ -48,7 +48,7 @@ class Senders:
     """Keeps the last stamp number of each sender, to skip commands that are duplicates or out of order.
 
     Only `rows` is replicated state. A row is never evicted before it expires, so the doors limit new senders
-    (serving/desk/stamping.py).
+    (serving/service/stamping.py).
     """
 
     __slots__ = ("_latest", "_minute", "_minute_ends_at", "_skips", "_used", "rows")

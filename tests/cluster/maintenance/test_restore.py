@@ -19,7 +19,7 @@ from raftbook.cluster.replication.network.binding import encode_cluster_id
 from raftbook.cluster.replication.network.messages import Binding
 from raftbook.errors import ConfigError, DamagedLogError, DataFolderError, StorageError
 from raftbook.records.history.blocks import decompress
-from raftbook.records.history.questions import FindItems
+from raftbook.records.history.lookups import FindItems
 from raftbook.records.history.store import Store
 from raftbook.serving.process.node import run
 from raftbook.vocabulary.commands import AddNode, RaiseLevel

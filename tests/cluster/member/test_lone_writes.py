@@ -8,8 +8,8 @@ import pytest
 
 from raftbook.cluster.member.lone_writes import DISTRUST_S, SMALL_BATCH_BYTES
 from raftbook.cluster.replication.network.messages import AppendReply
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import FAST_SYNCS_S, ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import FAST_SYNCS_S, ClusterSettings
 
 SETTINGS = ClusterSettings(sync_s=FAST_SYNCS_S, delay_s=(0.0001, 0.0002), storage_margin_bytes=1 << 20)
 """With a small margin, the thread would measure the disk after each write."""

@@ -9,7 +9,7 @@ from raftbook.cluster.member.member import REPORT_S
 from raftbook.vocabulary.commands import SessionLogon
 from raftbook.vocabulary.types import SessionType
 from tests.cluster.member.test_removed_nodes import running_cluster
-from tests.trials.simulation.test_full_disks import fill
+from tests.extras.simulator.test_full_disks import fill
 
 SILENT_S = SILENT_REPORTS * REPORT_S
 

@@ -9,12 +9,12 @@ from typing import NamedTuple
 import pytest
 
 from raftbook.errors import StorageFullError
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings, add_node, founders_of
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings, add_node, founders_of
 from raftbook.vocabulary import encode_command
 from tests.cluster.member.test_expiry import ACME, SECOND_NS, order
 from tests.cluster.member.test_waiting_orders import enter, resting
-from tests.trials.simulation.test_full_disks import empty, fill, hears_that_full
+from tests.extras.simulator.test_full_disks import empty, fill, hears_that_full
 
 SEED = 1
 OUTAGE_S = 6.0

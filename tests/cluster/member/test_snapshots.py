@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import limit
-from tests.trials.simulation.markets import acme_cluster, execute
+from tests.extras.simulator.markets import acme_cluster, execute
 
 SNAPSHOT_ENTRIES = 50
 

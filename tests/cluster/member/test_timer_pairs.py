@@ -38,7 +38,7 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
 )
-from raftbook_bench.neighbours import held_contract
+from raftbook.extras.bench.neighbours import held_contract
 from tests.cluster.member.test_expiry import ACME, SECOND_NS, START_NS, Alone, order
 
 MINUTE_NS = 60 * SECOND_NS

@@ -20,16 +20,16 @@ from raftbook.errors import (
     StateDivergedError,
     StorageError,
 )
-from raftbook.trials.simulation.world import invariants
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world import invariants
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.trials.simulation.test_full_disks import empty, fill, hears_that_full
+from tests.extras.simulator.test_full_disks import empty, fill, hears_that_full
 
 if TYPE_CHECKING:
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
     from raftbook.vocabulary.commands import Command
 
 

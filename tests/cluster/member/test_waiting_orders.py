@@ -7,11 +7,11 @@ from msgspec.structs import replace
 from raftbook.cluster.member.member import READY_LAG_ENTRIES
 from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from tests.cluster.member.test_expiry import ACME, SECOND_NS, order
-from tests.trials.simulation.test_full_disks import fill
+from tests.extras.simulator.test_full_disks import fill
 
 
 def make_cluster(**raft):

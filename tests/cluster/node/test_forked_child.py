@@ -16,7 +16,7 @@ import pytest
 
 from raftbook.cluster.node.forked_child import computed_by_child
 from raftbook.errors import NotReadyError, StorageError
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.tiers import needs_linux
 
 

@@ -7,7 +7,7 @@ import pytest
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of, known_nodes
 from raftbook.cluster.replication.network.messages import Binding
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.vocabulary.records import NodeRecord
 from tests.support.memory_node import make_config
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from structlog.testing import capture_logs
 
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
 
 
 def cut_off(cluster, leader):

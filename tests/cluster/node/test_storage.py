@@ -21,7 +21,7 @@ from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog, inspect
 from raftbook.errors import StateDivergedError, StorageError
-from raftbook.trials.simulation.world.disk import PowerLossError, SimulatedDisk
+from raftbook.extras.simulator.world.disk import PowerLossError, SimulatedDisk
 from tests.support.waiting import block_until, until
 
 if TYPE_CHECKING:

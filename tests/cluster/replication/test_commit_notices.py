@@ -8,8 +8,8 @@ import pytest
 
 from raftbook.cluster.replication.commit_notices import CommitNotices
 from raftbook.cluster.replication.network.messages import CommitNotice
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 
 SETTINGS = ClusterSettings(delay_s=(0.0001, 0.0001), sync_s=(0.003, 0.003), timers_late_s=0.0001)
 WAIT_S = SETTINGS.raft.notice_wait_s

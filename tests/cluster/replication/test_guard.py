@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from raftbook.cluster.replication.guard import Comparison, Conflict, Mismatch, Verified, log_conflict, log_is_current
 from raftbook.cluster.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 
 
 def entries(text: str) -> list[tuple[int, bytes]]:

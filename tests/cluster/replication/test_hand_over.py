@@ -11,8 +11,8 @@ from raftbook.cluster.replication.network.messages import TermNotice, TimeoutNow
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.raft_core import CANDIDATE, FOLLOWER
 from raftbook.cluster.replication.replicator import Progress
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raftbook.cluster.replication.network.messages import Message
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
 
 LONGEST_GAP_S = 0.1
 """Without a leader that is ready to propose: four messages of 1-3 ms and two syncs of 1-6 ms, one behind the other."""

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import VOTERS_COMMAND, encode_voters
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 
 IDENTITY = Identity("c", "n1")
 COMMANDS = st.binary(max_size=10).filter(lambda command: command[:1] != VOTERS_COMMAND)

@@ -8,13 +8,13 @@ import pytest
 
 from raftbook.cluster.replication.network.messages import VoteRequest
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from tests.cluster.replication.test_raft_node import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
 
 FALLBACK_S = RaftSettings().fallback_timeout_s
 SLACK_S = 0.02

@@ -21,16 +21,16 @@ from raftbook.cluster.replication.membership import (
 )
 from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, VoteRequest
 from raftbook.errors import ProtocolError
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.invariants import InvariantError, Invariants
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.invariants import InvariantError, Invariants
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary.cbor import encode_item
 from tests.cluster.replication.test_raft_node import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:
     from raftbook.cluster.replication.network.messages import Message
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
 
 ABLE = Follower(answers=True, is_trusted=True, missing_entries=3)
 SILENT = ABLE._replace(answers=False)

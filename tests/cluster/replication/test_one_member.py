@@ -32,7 +32,7 @@ from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.errors import LogConflictError, ProtocolError
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 
 SETTINGS = RaftSettings(
     heartbeat_s=0.125, election_timeout_min_s=0.5, election_timeout_max_s=1, fallback_timeout_s=2, founding_wait_s=0

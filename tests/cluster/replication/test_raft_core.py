@@ -11,7 +11,7 @@ from pysyncobj import SyncObj
 
 from raftbook.cluster.replication import syncobj
 from raftbook.errors import ConfigError
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
 
 
 def test_every_private_pysyncobj_name_in_use_exists():

@@ -18,15 +18,15 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.outbox import Outbox
 from raftbook.cluster.replication.raft_core import CANDIDATE
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.disk import SimulatedDisk
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.settings import ClusterSettings
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raftbook.cluster.replication.network.messages import Message
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
 
 
 def make_cluster(seed: int = 1, **settings: object) -> SimulatedCluster:

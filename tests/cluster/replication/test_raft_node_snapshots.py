@@ -13,12 +13,12 @@ from raftbook.cluster.replication.network.messages import AppendEntries, Snapsho
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.errors import SnapshotError
-from raftbook.trials.simulation.world.cluster import SimulatedCluster
-from raftbook.trials.simulation.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from tests.cluster.replication.test_raft_node import Recorder
 
 if TYPE_CHECKING:
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
 
 
 def make_cluster(seed: int = 1, **settings: object) -> SimulatedCluster:

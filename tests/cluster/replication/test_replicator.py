@@ -9,7 +9,7 @@ from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.replicator import Progress, Replicator
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 
 HEARTBEAT_S = 0.05
 WINDOW_BYTES = 1000

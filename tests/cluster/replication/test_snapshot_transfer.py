@@ -13,7 +13,7 @@ from raftbook.cluster.replication.snapshot_transfer import MAX_SNAPSHOT_BYTES, S
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore, body_digest
 from raftbook.cluster.replication.storage.write_ahead_log import Identity
 from raftbook.errors import SnapshotError
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 BODY = b"the whole book"

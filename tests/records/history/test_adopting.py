@@ -11,7 +11,7 @@ import pytest
 from raftbook.errors import StorageError
 from raftbook.records.history.blocks import block_row, compress, decompress, placeholder
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK
-from raftbook.records.history.questions import Items
+from raftbook.records.history.lookups import Items
 from raftbook.records.history.worker.adopted import with_adopted
 from raftbook.records.history.worker.messages import Missing
 from tests.records.history.counted import (

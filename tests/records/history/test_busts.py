@@ -10,7 +10,7 @@ import pytest
 from raftbook.market_data.candles import HOUR_NS, MINUTE_NS, SECOND_NS
 from raftbook.market_data.minutes import minutes_of
 from raftbook.records.history.items import log_index_of
-from raftbook.records.history.questions import FindCandles
+from raftbook.records.history.lookups import FindCandles
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind

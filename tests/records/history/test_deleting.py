@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from raftbook.records.history.blocks import inflate
 from raftbook.records.history.conversion import ADDED_PAGES
 from raftbook.records.history.extent import NO_HISTORY_LIMIT, Extent, Span
-from raftbook.records.history.questions import FindCandles, FindItems
-from raftbook.records.history.remains import Remains
+from raftbook.records.history.lookups import FindCandles, FindItems
+from raftbook.records.history.retained_totals import Remains
 from raftbook.records.history.store import MOST_WRITE_AHEAD_BYTES
 from raftbook.records.history.worker.limits import CONVERSION_STEP_BYTES, Limits, Needs
 from raftbook.records.history.worker.messages import Settings

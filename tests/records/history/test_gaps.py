@@ -11,10 +11,10 @@ from raftbook.errors import SequenceGapError
 from raftbook.records.history.blocks import decompress, joins_head
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.joints import Joints
-from raftbook.records.history.questions import FindItems
+from raftbook.records.history.lookups import FindItems
 from raftbook.records.history.store import open_to_read, read_extent
 from raftbook.records.history.worker import joint_scan
-from raftbook.records.history.worker.mending import Mending
+from raftbook.records.history.worker.gap_fill import Mending
 from raftbook.records.history.worker.messages import Missing
 from tests.records.history.counted import (
     block,

@@ -17,7 +17,7 @@ from msgspec.structs import astuple, replace
 
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.records.history.blocks import compress
-from raftbook.records.history.questions import FindItems, Items, Page
+from raftbook.records.history.lookups import FindItems, Items, Page
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store, open_to_read
 from raftbook.records.history.worker.adopted import ADOPTED_NAME

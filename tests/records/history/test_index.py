@@ -20,7 +20,7 @@ from raftbook.records.history import sections
 from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import ACCEPTED, place_of
-from raftbook.records.history.questions import (
+from raftbook.records.history.lookups import (
     CLOSES,
     TAKER,
     Find,
@@ -36,7 +36,7 @@ from raftbook.records.history.questions import (
 )
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store
-from raftbook.sandbox.memory.history import answer_of
+from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Trade, TransferEvent

@@ -8,10 +8,10 @@ from contextlib import closing
 import pytest
 
 from raftbook.records.history import store as store_module
-from raftbook.records.history.questions import Find, FindAcceptances
+from raftbook.records.history.lookups import Find, FindAcceptances
 from raftbook.records.history.selection import order_id_in
 from raftbook.records.history.store import Store
-from raftbook.serving.desk.list_pasts import find_lists, known_lists
+from raftbook.serving.service.list_pasts import find_lists, known_lists
 from raftbook.vocabulary.types import OrderStatus, Reason
 from tests.engine.script_commands import parse_command
 from tests.records.history.money_market import money_market

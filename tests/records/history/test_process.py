@@ -17,7 +17,7 @@ from raftbook.records.history.blocks import compress
 from raftbook.records.history.checksums import refusing_damage
 from raftbook.records.history.conversion import ADDED_PAGES
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.questions import (
+from raftbook.records.history.lookups import (
     Candles,
     Find,
     FindCandles,

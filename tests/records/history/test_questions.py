@@ -18,7 +18,7 @@ from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
 from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import ACCEPTED, PREVENTED, decode_match, decode_order_event, place_of
-from raftbook.records.history.questions import (
+from raftbook.records.history.lookups import (
     CLOSES,
     TAKER,
     Find,
@@ -35,7 +35,7 @@ from raftbook.records.history.questions import (
 )
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
-from raftbook.sandbox.memory.history import answer_of
+from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade

@@ -11,7 +11,7 @@ from raftbook.records.history import salvage as salvage_module
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.salvage import Salvage
 from raftbook.records.history.store import open_to_read
-from raftbook.records.history.worker import aside
+from raftbook.records.history.worker import quarantine as aside
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.records.history.counted import (
     bad_block,

@@ -6,7 +6,7 @@ from contextlib import closing
 
 from msgspec.structs import replace
 
-from raftbook.records.history.questions import Find, FindCandles
+from raftbook.records.history.lookups import Find, FindCandles
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.confirmation import Doubt
 from raftbook.records.history.worker.messages import Evidence, Found

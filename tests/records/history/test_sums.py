@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from raftbook.records.history.questions import FindCandles
+from raftbook.records.history.lookups import FindCandles
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.types import SECOND_NS
 from tests.records.history.counted import digest_of, time_of, trade

@@ -26,7 +26,7 @@ import rich.console
 
 @pytest.mark.system
 def test_a_sandbox_does_not_import_rich_or_pygments():
-    code = "import sys, raftbook.sandbox.__main__; print(*sys.modules)"
+    code = "import sys, raftbook.extras.sandbox.__main__; print(*sys.modules)"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert {"httpx2", "pygments", "rich"} & set(loaded.stdout.split()) == {"httpx2"}
 
@@ -43,6 +43,6 @@ def test_a_sandbox_does_not_import_rich_or_pygments():
     ids=["client", "handle", "instance", "node"],
 )
 def test_a_program_imports_only_the_modules_that_it_needs(code, unwanted):
-    assert "raftbook.serving.doors.fix" in OPTIONAL, "the marks were read"
+    assert "raftbook.extras.fix" in OPTIONAL, "the marks were read"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
     assert not {*OPTIONAL, *unwanted} & set(loaded.stdout.split())

@@ -156,7 +156,7 @@ async def test_clients_spread_over_the_other_nodes_only_when_many_move_at_once(
             client = await opened.enter_async_context(RaftbookClient(*urls, prefer_leader=False))
             sessions.append(await opened.enter_async_context(client.session()))
             with monkeypatch.context() as patch:
-                patch.setattr("raftbook.serving.doors.v1.http.node_headers.CROWDED_SHARE", -1)
+                patch.setattr("raftbook.serving.api.http.node_headers.CROWDED_SHARE", -1)
                 for place in crowded:
                     await client.at(urls[place]).get("/healthz")
         await _send_clients_away(service, server, lambda: False)

@@ -31,7 +31,7 @@ import msgspec
 
 from tests.support.earlier_release import LAST_RELEASE, install_earlier_release, installed_release
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces, probe
-from tests.system.chaos.doors import DOORS
+from tests.system.chaos.interfaces import DOORS
 from tests.system.chaos.life import live
 from tests.system.chaos.packet_filter import begin_network
 from tests.system.chaos.participants.life import PARTICIPANTS, live_with_participants

@@ -8,7 +8,7 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextma
 from typing import TYPE_CHECKING, Final
 
 from raftbook.formats.json import command_from_fields
-from raftbook.trials.processes.doors import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpDoor
 from tests.support.waiting import until
 from tests.system.chaos.packet_filter import delaying, losing
 from tests.system.chaos.removals import Removal
@@ -18,7 +18,7 @@ from tests.system.system_cluster import DEADLINE_S
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
-    from raftbook.trials.processes.ledger import Ledger
+    from raftbook.extras.local_cluster.ledger import Ledger
     from tests.system.chaos.capabilities import Capabilities
     from tests.system.chaos.chaos_cluster import ChaosCluster
     from tests.system.chaos.observer import Observer

@@ -20,8 +20,8 @@ from raftbook.cluster.config.cluster import BinanceConfig, FixConfig, LimitsConf
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.cluster.replication.storage.write_ahead_log import inspect
 from raftbook.errors import RaftbookError
-from raftbook.trials.processes import peer_routes
-from raftbook.trials.processes.local_cluster import funded_market
+from raftbook.extras.local_cluster import peer_routes
+from raftbook.extras.local_cluster.local_cluster import funded_market
 from tests.system.chaos.injected_faults import InjectedFaults, build_library
 from tests.system.chaos.node_exits import Life, judge
 from tests.system.chaos.packet_filter import losing

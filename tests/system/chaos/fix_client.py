@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Final
 
 from raftbook.errors import ProblemError
-from raftbook.formats.fix import kinds, tags
-from raftbook.formats.fix.codec import (
+from raftbook.extras.fix.codec import kinds, tags
+from raftbook.extras.fix.codec.codec import (
     SOH,
     WRONG_TIME,
     Field,

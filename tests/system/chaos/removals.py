@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.cluster.offline import StoredNode
-from raftbook.trials.processes.log_check import read_log
+from raftbook.extras.local_cluster.log_check import read_log
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.system.chaos.capabilities import Capabilities, command_in_namespaces, probe
 from tests.system.raftbook_command import environment
 

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import funded_market
+from raftbook.extras.local_cluster.local_cluster import funded_market
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
 from tests.support.sqlite_shell import recover_as_documented, require_sqlite
 from tests.support.waiting import until

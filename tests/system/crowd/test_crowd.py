@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.support.haproxy import require_haproxy
 from tests.system.chaos.capabilities import probe
 

@@ -8,7 +8,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 
 HOSTS = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 NODE_URLS = [f"https://{host}:8101" for host in HOSTS.values()]

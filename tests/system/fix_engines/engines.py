@@ -23,7 +23,7 @@ from typing import Final
 
 import simplefix
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.support.fix_text import has, stamp
 from tests.system.clients import POLL_S
 from tests.system.fix_engines.installation import DICTIONARY, HERE, NODE_MODULES, QUICKFIX

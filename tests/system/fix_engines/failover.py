@@ -21,8 +21,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftbook.cluster.config.cluster import LimitsConfig
-from raftbook.trials.processes.local_cluster import funded_market, run_until_ended
-from raftbook.trials.processes.log_check import reports_of
+from raftbook.extras.local_cluster.local_cluster import funded_market, run_until_ended
+from raftbook.extras.local_cluster.log_check import reports_of
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import SessionType
 from tests.support.fix_text import has

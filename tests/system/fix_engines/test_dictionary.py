@@ -6,7 +6,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from raftbook.formats.fix import fields
+from raftbook.extras.fix.codec import fields
 from tests.system.fix_engines.installation import DICTIONARY
 
 pytestmark = pytest.mark.system

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.records.history.questions import (
+from raftbook.records.history.lookups import (
     Find,
     FindAcceptances,
     FindAggregates,

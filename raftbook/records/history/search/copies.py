@@ -13,13 +13,13 @@ from typing import Final
 import msgspec
 from isal.isal_zlib import crc32
 
-from raftbook.records.history import remains
+from raftbook.records.history import retained_totals as remains
 from raftbook.records.history.blocks import compress, items_in, read_fresh, rows_after, unpacked
 from raftbook.records.history.busts import busted_trades
 from raftbook.records.history.checksums import FRESH
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, log_index_of, place_of
-from raftbook.records.history.questions import Checksum, FindChecksum, FindItems, Items
+from raftbook.records.history.lookups import Checksum, FindChecksum, FindItems, Items
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import split_events

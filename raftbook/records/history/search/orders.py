@@ -12,7 +12,7 @@ from raftbook.records.history.blocks import block_of_order, next_first_order, re
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import ACCEPTED, MARK_BEGINS, Head, head_of
 from raftbook.records.history.postings import orders_changed_by
-from raftbook.records.history.questions import (
+from raftbook.records.history.lookups import (
     Acceptances,
     Find,
     FindAcceptances,

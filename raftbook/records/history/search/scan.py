@@ -19,7 +19,7 @@ from raftbook.records.history.postings import (
     class_of_ends,
     name_key,
 )
-from raftbook.records.history.questions import Find
+from raftbook.records.history.lookups import Find
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_of_order, blocks_with
 from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import encode_plain

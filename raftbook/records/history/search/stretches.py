@@ -6,7 +6,7 @@ from typing import Final
 
 from raftbook.records.history.items import Place, decode_fill_correction, place_of
 from raftbook.records.history.ledger import lines_in
-from raftbook.records.history.questions import Find, FindStretch, FoundItem, Stretch
+from raftbook.records.history.lookups import Find, FindStretch, FoundItem, Stretch
 from raftbook.records.history.search.copies import first_place_after, page_of_items
 from raftbook.records.history.search.filters import FILTERS
 from raftbook.records.history.search.orders import with_acceptances

@@ -12,8 +12,8 @@ from raftbook.records.history.folding import ALL_TRANSFERS, add_transfers, is_fo
 from raftbook.records.history.items import place_of
 from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
 from raftbook.records.history.postings import ADJUSTED, add_money
-from raftbook.records.history.questions import Find, FindCameIn, Totals
-from raftbook.records.history.remains import SUMS, are_whole, removed_sums
+from raftbook.records.history.lookups import Find, FindCameIn, Totals
+from raftbook.records.history.retained_totals import SUMS, are_whole, removed_sums
 from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with, split_by_sections, sums_in
 from raftbook.records.history.store import Reader

@@ -267,7 +267,7 @@ FAULTS = (
         21,
         "the order of sends depends on the hash seed",
         ("stock_replication.order_of_sends",),
-        ("trials/simulation/test_lives.py::test_a_simulation_does_not_depend_on_the_python_hash_seed",),
+        ("extras/simulator/test_lives.py::test_a_simulation_does_not_depend_on_the_python_hash_seed",),
     ),
     Fault(
         22,

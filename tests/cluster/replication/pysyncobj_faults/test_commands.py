@@ -16,7 +16,7 @@ from tests.cluster.replication.test_raft_node import Recorder, make_cluster
 if TYPE_CHECKING:
     from raftbook.cluster.replication.network.messages import Message
     from raftbook.cluster.replication.ordered_log import StateReplica
-    from raftbook.trials.simulation.world.node import SimulatedNode
+    from raftbook.extras.simulator.world.node import SimulatedNode
     from raftbook.vocabulary.execution import Execution
 
 pytestmark = pytest.mark.campaign

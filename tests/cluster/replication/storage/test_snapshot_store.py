@@ -15,7 +15,7 @@ from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore, body_digest
 from raftbook.cluster.replication.storage.write_ahead_log import Identity
 from raftbook.errors import DataFolderError, NotHeldError, SnapshotError
-from raftbook.trials.simulation.world.disk import PowerLossError, SimulatedDisk
+from raftbook.extras.simulator.world.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 BODY = b"the whole book"

@@ -14,7 +14,7 @@ from raftbook.cluster.replication.storage.storage_space import (
     keep_reserve,
     reserve_file_bytes,
 )
-from raftbook.trials.simulation.world.disk import SimulatedDisk
+from raftbook.extras.simulator.world.disk import SimulatedDisk
 
 MIB = 1 << 20
 MARGIN = 16 * MIB

@@ -11,7 +11,7 @@ from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.cluster.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_record
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog, inspect
 from raftbook.errors import DamagedLogError, DataFolderError, StorageFullError
-from raftbook.trials.simulation.world.disk import PowerLossError, SimulatedDisk
+from raftbook.extras.simulator.world.disk import PowerLossError, SimulatedDisk
 
 N1 = Identity("local-3", "n1")
 

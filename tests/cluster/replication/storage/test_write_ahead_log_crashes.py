@@ -17,7 +17,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog
 from raftbook.errors import StorageError
-from raftbook.trials.simulation.world.disk import PowerLossError, SimulatedDisk
+from raftbook.extras.simulator.world.disk import PowerLossError, SimulatedDisk
 from tests.support.effort import tries
 
 N1 = Identity("local-3", "n1")

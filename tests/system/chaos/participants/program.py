@@ -35,7 +35,7 @@ CONNECTING_AT_ONCE: Final = 4
 """Many handshakes at once could cause an election on a busy machine."""
 LOOK_S: Final = 0.2
 RETRY_PAUSE_S: Final = 0.2
-PEER_ROUTES: Final = str(Path(__file__).resolve().parents[4] / "raftbook/trials/processes/peer_routes.py")
+PEER_ROUTES: Final = str(Path(__file__).resolve().parents[4] / "raftbook/extras/local_cluster/peer_routes.py")
 """A path, since `raftbook` may be the last release here."""
 
 Document = dict[str, Any]

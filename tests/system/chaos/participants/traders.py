@@ -12,7 +12,7 @@ import msgspec
 
 from raftbook.errors import OutcomeUnknownError
 from raftbook.formats.json import command_from_fields
-from raftbook.trials.processes.ledger import Ledger
+from raftbook.extras.local_cluster.ledger import Ledger
 from raftbook.vocabulary.commands import CancelAfter
 from tests.support.quoting import Dealings
 from tests.support.waiting import until
@@ -25,7 +25,7 @@ from tests.system.system_cluster import DEADLINE_S
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Sequence
 
-    from raftbook.trials.processes.ledger import DefiniteAnswer, Report
+    from raftbook.extras.local_cluster.ledger import DefiniteAnswer, Report
     from tests.system.chaos.participants.program import Trader
     from tests.system.chaos.participants.venue import Venue
 

@@ -20,7 +20,7 @@ from collections import Counter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from raftbook.trials.processes.local_cluster import run_until_ended
+from raftbook.extras.local_cluster.local_cluster import run_until_ended
 from tests.support.earlier_release import LAST_RELEASE, install_earlier_release
 from tests.system.chaos.__main__ import seeds_of
 from tests.system.chaos.programs.life import play_round

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from raftbook.cluster.offline import Replay
 from raftbook.formats.json import decimal_text
 from raftbook.state_machine import StateMachine
-from raftbook.trials.processes.log_check import with_commands
+from raftbook.extras.local_cluster.log_check import with_commands
 from raftbook.vocabulary.commands import NewOrder
 from tests.system.chaos.participants import checks
 from tests.system.chaos.participants.program import outcome_of

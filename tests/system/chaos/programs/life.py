@@ -14,10 +14,10 @@ import msgspec
 from msgspec.structs import replace
 
 from raftbook.formats.json import command_from_fields
-from raftbook.trials.processes.doors import HttpDoor
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
-from raftbook.trials.processes.log_check import check_logs, read_log
-from raftbook.trials.processes.tcp_proxy import TcpProxy
+from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.log_check import check_logs, read_log
+from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
 from tests.support.earlier_release import EarlierRelease
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.life import judging

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftbook.trials.processes.local_cluster import PROJECT_FOLDER
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.system.chaos.participants.program import Call
 from tests.system.chaos.programs import checks
 from tests.system.chaos.programs.plans import CASES, LARGE, READING, SENDING, draw_program

@@ -1,0 +1,182 @@
+"""Runs JSON commands through a local engine, for `raftbook match`."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+
+import msgspec
+
+from raftbook.basics.near_names import nearest
+from raftbook.engine.exchange import Exchange
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json import (
+    Json,
+    admitted,
+    book_to_json,
+    command_from_json,
+    dumps,
+    event_to_json,
+    fields_from_json,
+    record_to_json,
+    value_of_field,
+)
+from raftbook.formats.json.decimals import ExchangeDecimals
+from raftbook.formats.json.typed.iso_times import parse_time
+from raftbook.extras.files.orders import Line
+from raftbook.extras.files.orders.lines import id_of_line, with_checked_assets
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
+from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
+
+if TYPE_CHECKING:
+    from raftbook.vocabulary.execution import Execution
+
+Value = TypeVar("Value")
+
+ORIGIN: Final = "local"
+_SYMBOLS_NAMED: Final = 3
+_SYMBOL: Final = msgspec.json.Decoder(str)
+_NAME: Final = msgspec.json.Decoder(str | None)
+_READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
+"""Maps each read operation that an input line can request to its allowed fields."""
+_NULL: Final = msgspec.Raw(b"null")
+_TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
+_DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_INTEGER)] | None)
+
+
+def execute(exchange: Exchange, *commands: Command, timestamp: int = 0) -> list[Execution]:
+    """Executes the commands as the next log entry. The result may also list other executions, such as expiries."""
+    run = Run(ORIGIN, exchange.watermarks.get(ORIGIN, 0) + 1, commands)
+    return exchange.apply(exchange.log_index + 1, Entry(timestamp, (run,)))
+
+
+class Matcher:
+    """An exchange that executes each command as a log entry of its own.
+
+    The default `account` is "default". The default `client_order_id` on line N is "line-N". `instrument_events` are the
+    events of the `instruments` that it starts with.
+    """
+
+    def __init__(self, instruments: Sequence[AddInstrument] = ()) -> None:
+        self.exchange = Exchange(feature_level=NEWEST_LEVEL)
+        self.refused: list[int] = []
+        """The numbers of the lines that could not be read."""
+        self._unknown_symbols: Counter[str] = Counter()
+        self._order_ids: dict[int, object] = {}
+        """Maps a line number to the id that the exchange gave its order. Only for tables with their own order ids."""
+        self.instrument_events = [event for command in instruments for event in self.execute(command)]
+
+    def answer(self, line: Line) -> list[Json]:
+        """Executes one line. Returns its events, the data that it queries, or a rejection if it is unreadable."""
+        try:
+            return self._answer(line)
+        except InvalidCommandError as error:
+            self.refused.append(line.number)
+            rejection = _rejection(line, Reason.MALFORMED, str(line.explained(error)))
+            return [rejection if error.field is None else {**rejection, "field": error.field}]
+
+    def notes(self) -> Iterator[str]:
+        """Explains the commonest symbols for which commands were refused."""
+        for symbol, count in self._unknown_symbols.most_common(_SYMBOLS_NAMED):
+            near = nearest(symbol, self.exchange.instruments.keys() - {symbol})
+            hint = f"did you mean {' or '.join(near)}? Letter case counts" if near else "add it with --instrument"
+            yield f"{count:,} command{'s' * (count > 1)} refused: there is no instrument {symbol}; {hint}"
+
+    def execute(self, command: Command, timestamp: int = 0) -> list[Json]:
+        """Executes the command at log time `timestamp`, or later, since log time never goes back. Returns all events.
+
+        First come the orders that expired meanwhile, then the command's events, then the indications of auctions.
+        All holders of a settled contract are paid at once.
+        """
+        exchange = self.exchange
+        executions = execute(exchange, command, timestamp=timestamp)
+        assert any(execution.origin == ORIGIN and execution.events for execution in executions), "every one is answered"
+        while exchange.has_unfinished_work:
+            executions += execute(exchange)
+        return self._events(executions)
+
+    def _events(self, executions: Sequence[Execution]) -> list[Json]:
+        return [event_to_json(event, self.exchange.instruments) for one in executions for event in one.events]
+
+    def book(self, symbol: str, depth: int | None = None) -> Json:
+        return book_of(self.exchange, self.exchange.log_index, symbol, depth)
+
+    def _answer(self, line: Line) -> list[Json]:
+        line = with_checked_assets(line, ExchangeDecimals(self.exchange))
+        if line.text is None:
+            raise InvalidCommandError(line.fault)
+        fields = fields_from_json(line.text)
+        log_time = max(_timestamp(fields.pop("timestamp", _NULL)), self.exchange.time)
+        if isinstance(op := value_of_field(fields.get("op")), str) and op in _READS:
+            del fields["op"]
+            return self._answer_read(line, op, fields, log_time)
+        if line.order_line in self._order_ids:
+            del fields["client_order_id"]
+            fields["order_id"] = self._order_ids[line.order_line]
+        command = command_from_json(
+            dumps(fields),
+            generate_client_order_id=lambda: id_of_line(line.number),
+            admit=lambda command, conditions: admitted(command, conditions, self.exchange, log_time),
+            decimals=ExchangeDecimals(self.exchange),
+        )
+        events = self.execute(with_offsets(command, log_time), log_time)
+        if events[-1].get("reason") == Reason.UNKNOWN_SYMBOL.value:
+            self._unknown_symbols[str(events[-1].get("symbol"))] += 1
+        for event in events if line.order_line == line.number else ():
+            if event["event"] == "order_accepted":
+                self._order_ids[line.number] = event["order_id"]
+        return events
+
+    def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[Json]:
+        """Answers a read operation. If `log_time` advances the clock, the events up to that time come first."""
+        exchange = self.exchange
+        for name in fields:
+            if name not in _READS[op]:
+                detail = f"{name[:36]}: {op} has no such field; it takes {' and '.join(_READS[op])}"
+                raise InvalidCommandError(detail, name[:36])
+        decoder: msgspec.json.Decoder[Any] = _SYMBOL if op == "book" else _NAME
+        symbol = _read("symbol", decoder, fields.get("symbol", _NULL), "the symbol of an instrument")
+        account, asset = (_read(name, _NAME, fields.get(name, _NULL), "a name") for name in ("account", "asset"))
+        depth = _read("depth", _DEPTH, fields.get("depth", _NULL), "a whole number of levels, 1 or more")
+        if symbol is not None and symbol not in exchange.instruments:
+            hint = "add it with --instrument, or with the command add_instrument"
+            return [_rejection(line, Reason.UNKNOWN_SYMBOL, f"there is no instrument {symbol[:24]!r}; {hint}")]
+        if asset is not None and asset not in exchange.assets:
+            return [_rejection(line, Reason.UNKNOWN_ASSET, f"there is no asset {asset[:24]!r}; add it with add_asset")]
+        events = self._events(execute(exchange, timestamp=log_time)) if log_time > exchange.time else []
+        if op == "book":
+            return [*events, self.book(symbol, depth)]
+        records = exchange.positions(account, symbol) if op == "positions" else exchange.balances(account, asset)
+        return [*events, {op: [record_to_json(record) for record in records]}]
+
+
+def _timestamp(raw: msgspec.Raw) -> int:
+    """Parses a line's timestamp into nanoseconds. Returns 0 if the line has none."""
+    if raw is _NULL:
+        return 0
+    if isinstance(text := value_of_field(raw), str) and not text.isdecimal():
+        with suppress(ValueError):
+            raw = msgspec.Raw(b"%d" % parse_time(text))
+    expected = 'whole nanoseconds since the epoch, or a time such as "2027-03-25T08:00:00Z"'
+    return _read("timestamp", _TIMESTAMP, raw, expected) or 0
+
+
+def book_of(exchange: Exchange, log_index: int, symbol: str, depth: int | None) -> Json:
+    instrument, status = exchange.instruments[symbol], exchange.books[symbol].status
+    return book_to_json(
+        symbol, log_index, *exchange.depth(symbol, depth), instrument, status, exchange.indication(symbol)
+    )
+
+
+def _read(field: str, decoder: msgspec.json.Decoder[Value], raw: msgspec.Raw, expected: str) -> Value:
+    try:
+        return decoder.decode(raw)
+    except (msgspec.DecodeError, RecursionError) as error:
+        raise InvalidCommandError(f"{field}: expected {expected}", field) from error
+
+
+def _rejection(line: Line, reason: Reason, detail: str) -> Json:
+    return {"event": "command_rejected", "reason": reason.value, "detail": detail, "line": line.number}

@@ -1,0 +1,92 @@
+"""The history database of an in-memory exchange. It runs in the caller's thread, and answers at once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeVar
+
+from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
+from raftbook.records.history.lookups import Query
+from raftbook.records.history.search.answering import answer
+from raftbook.records.history.search.scan import result_of
+from raftbook.records.history.selection import items_of
+from raftbook.records.history.store import Reader, Store
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import EntryResult
+
+_AnswerT = TypeVar("_AnswerT")
+
+_MOST_WAITING_BYTES: Final = 1 << 20
+"""Events are buffered until a query comes, or until they reach this size. The store is much faster in batches."""
+
+
+def answer_of(reader: Reader, question: Query) -> object:
+    """Runs a history query to completion, and returns its result."""
+    return result_of(answer(reader, question))
+
+
+def _terms_in(state: Callable[[], StateMachine], symbols: list[str]) -> TermGroups:
+    return look_up_terms(symbols, state().exchange.instruments, state().exchange.assets)
+
+
+class MemoryHistory:
+    """Replaces `HistoryKeeper`, which runs a node's history database in another process. Opens it on first use."""
+
+    fault: str | None = None
+    used_ratio = 0.0
+
+    def __init__(
+        self,
+        state: Callable[[], StateMachine],
+        open_store: Callable[[], Store] = partial(Store, ":memory:", is_durable=False),  # noqa: B008 (it opens nothing)
+    ) -> None:
+        self._state = state
+        self._open_store = open_store
+        self._store: Store | None = None
+        self._index: int | None = None
+        """The log index up to which the store has to catch up."""
+        self._items: list[bytes] = []
+        self._size_bytes = 0
+
+    @property
+    def store(self) -> Store:
+        """The store, with all applied entries added."""
+        return self._caught_up()
+
+    def executed(self, result: EntryResult) -> None:
+        has_changes = self._state().exchange.feature_level >= CHANGES_LEVEL
+        told = result.events, result.event_count, result.filled, result.filled_count
+        self._items += items_of(*told, has_changes=has_changes)
+        self._size_bytes += len(result.events)
+
+    def applied(self, index: int) -> None:
+        self._index = index
+        if self._size_bytes > _MOST_WAITING_BYTES:
+            self._caught_up()
+
+    async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
+        store = self._caught_up()
+        reader = store.connect()
+        try:
+            found = answer_of(reader, question)
+        finally:
+            if not store.is_in_memory:
+                reader.close()
+        assert isinstance(found, kind)
+        return found
+
+    def close(self) -> None:
+        if self._store is not None:
+            self._store.close()
+
+    def _caught_up(self) -> Store:
+        if self._store is None:
+            self._store = self._open_store()
+            self._store.terms = TermsCache(partial(_terms_in, self._state))
+        if self._index is not None and self._index > self._store.index:
+            self._store.add(self._index, self._items)
+            self._store.pack()
+        self._index, self._items, self._size_bytes = None, [], 0
+        return self._store

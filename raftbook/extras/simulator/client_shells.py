@@ -1,0 +1,134 @@
+"""Drivers that run the client library's senders in virtual time, as submitting.py and session.py do over sockets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from raftbook.client.batch_sender import ROUND_PAUSE_S, BatchSender, PlannedRequest, Terms
+from raftbook.client.outgoing import Outgoing, with_not_after
+from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
+from raftbook.client.transport.failures import LostAnswerError
+from raftbook.errors import RaftbookError, UnreachableError
+from raftbook.extras.simulator.client_link import ClientLink, Message, copy_of
+
+if TYPE_CHECKING:
+    from raftbook.client.documents import Report
+
+TIMER_S: Final = 0.001
+"""The time by which every simulated timer fires late."""
+
+
+class BatchShell:
+    """Runs the client library's BatchSender in virtual time. Calls `on_idle` whenever no command is outstanding."""
+
+    def __init__(
+        self, link: ClientLink, numbering: Numbering | None, terms: Terms, on_idle: Callable[[], None]
+    ) -> None:
+        self._link = link
+        self._sender = BatchSender(link.context, numbering, terms)
+        self._on_idle = on_idle
+        self._is_posting = self._is_following = self._is_canceled = False
+
+    def add(self, commands: Sequence[Outgoing]) -> None:
+        if self._sender.failure is None:
+            self._sender.extend(commands)
+        self._step()
+
+    def cancel(self) -> None:
+        """Stops driving the BatchSender, as if the caller's task had been canceled."""
+        self._is_canceled = True
+        self._step()
+
+    def _step(self) -> None:
+        sender = self._sender
+        if sender.is_idle or self._is_canceled:
+            self._on_idle()
+            return
+        if not self._is_posting and (request := sender.next_post()):
+            self._is_posting = True
+            self._send(request)
+        if not self._is_following and (request := sender.next_follow()):
+            self._is_following = True
+            self._send(request)
+        if not self._is_posting and sender.pause_s is not None:
+            self._link.after(sender.pause_s + TIMER_S, self._step)
+
+    def _send(self, request: PlannedRequest) -> None:
+        copies, heard = list(map(copy_of, request.commands)), partial(self._heard, request)
+        self._link.send(request.url, [Message(copies, request.wait_s, request.timeout_s, heard, request.follows)])
+
+    def _heard(self, request: PlannedRequest, answer: list[Report] | RaftbookError) -> None:
+        if self._is_canceled:
+            return
+        self._sender.heard(request, answer)
+        if request.follows is None:
+            self._is_posting = False
+            self._step()
+        else:
+            self._link.after(ROUND_PAUSE_S if isinstance(answer, RaftbookError) else 0.0, self._follow_again)
+
+    def _follow_again(self) -> None:
+        self._is_following = False
+        self._step()
+
+
+class SessionShell:
+    """Runs a client session's Sender in virtual time. Calls `on_idle` whenever no command is outstanding."""
+
+    def __init__(
+        self, link: ClientLink, numbering: Numbering | None, wait_s: float, on_idle: Callable[[], None]
+    ) -> None:
+        self._link = link
+        self._sender = Sender(link.context, numbering, lambda _: None)
+        self._wait_s = wait_s
+        self._on_idle = on_idle
+        self._line: list[Message] = []
+        self._is_moving = False
+
+    def add(self, commands: Sequence[Outgoing]) -> None:
+        for command in commands:
+            command.document = with_not_after(command.given, self._link.context.log_time_ns())
+            self._sender.add(command, self._wait_s)
+        self._link.after(self._wait_s, lambda: self._give_up(commands))
+        self._step()
+
+    def cancel(self) -> None:
+        """Cancels about half of the open commands, as a caller may."""
+        self._give_up([one for one in self._sender.open_commands if self._link.random.random() < 0.5])
+
+    def _give_up(self, commands: Sequence[Outgoing]) -> None:
+        for command in commands:
+            self._sender.give_up(command, UnreachableError("the caller waits no longer"))
+        self._step()
+
+    def _step(self) -> None:
+        sender = self._sender
+        if not sender.open_commands:
+            self._on_idle()
+        elif sender.leaving is not None:
+            if not self._is_moving:
+                self._is_moving = True
+                self._link.after(self._link.random.uniform(0.01, 0.2), self._reconnect)
+        else:
+            if messages := list(map(self._message, sender.take())):
+                self._line += messages
+                self._link.send(sender.url, messages)
+            if sender.pause_s is not None:
+                self._link.after(sender.pause_s + TIMER_S, self._step)
+
+    def _message(self, command: Outgoing) -> Message:
+        wait_s, heard = ATTEMPT_WAIT_S if command.is_repeatable else self._wait_s, partial(self._heard, command)
+        return Message([copy_of(command)], wait_s, wait_s + ANSWER_S, heard, is_streamed=True)
+
+    def _heard(self, command: Outgoing, answer: list[Report] | RaftbookError) -> None:
+        self._sender.answered(command, answer if isinstance(answer, RaftbookError) else answer[0])
+        self._step()
+
+    def _reconnect(self) -> None:
+        for message in self._line:
+            message.answer(LostAnswerError("the session has left its node"))
+        self._line, self._is_moving = [], False
+        self._sender.arrive(self._link.context.nodes.current)
+        self._step()

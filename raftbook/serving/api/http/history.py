@@ -1,0 +1,394 @@
+"""History endpoints: trades, fills, transfers, settlements and ledgers. Ended orders are in order_reads.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final, Literal
+
+from msgspec import Raw, structs
+from starlette.requests import Request
+
+from raftbook.errors import ProblemError
+from raftbook.formats.json import Json, decimal_text, documents, trade_to_json
+from raftbook.formats.json.answers import PositionSettled, TransferDone
+from raftbook.formats.json.numbers import number_text, price_text
+from raftbook.formats.json.report_text import event_text, order_text
+from raftbook.queries.markets import all_corrected, is_corrected, result_of, was_refunded
+from raftbook.queries.venue import instruments_of
+from raftbook.records.feed.accounts import without_others
+from raftbook.records.history.extent import Extent
+from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
+from raftbook.records.history.ledger import Line
+from raftbook.records.history.money.movements import fee_of
+from raftbook.records.history.lookups import (
+    CLOSES,
+    TAKER,
+    Checksum,
+    Find,
+    FindChecksum,
+    FindExtent,
+    FindLedger,
+    FindStretch,
+    FoundItem,
+    Lines,
+    Page,
+    Stretch,
+)
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.order_pasts import holdings_of
+from raftbook.serving.service.reads import Reads
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.api.http import answers
+from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.api.http.problem_codes import OTHER_HISTORY
+from raftbook.serving.api.reading.query import (
+    ACCOUNT,
+    ASSET,
+    SYMBOL,
+    Parameter,
+    Query,
+    choice_parameter,
+    integer_parameter,
+    settle_read,
+    time_parameter,
+)
+from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.server.formats.slices import Items
+from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
+from raftbook.vocabulary.events import Trade
+from raftbook.vocabulary.types import MAX_INTEGER, Cause, Side
+
+CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
+COMPLETE_HEADER: Final = "Raftbook-Complete-From"
+HEADERS: Final = {
+    CURSOR_HEADER: "If there is more: the `cursor` of the next page. It is valid on every node.",
+    COMPLETE_HEADER: "The node knows everything from this log index on. What came before may be missing.",
+}
+
+SORT: Final = choice_parameter("sort", "Which come first.", ("newest", "oldest"), "newest")
+CURSOR: Final = Parameter(
+    "cursor",
+    {"type": "string", "pattern": r"^[0-9]{1,18}-[0-9]{1,18}$", "examples": ["1042-3"]},
+    f"The {CURSOR_HEADER} of the page before.",
+)
+_ROWS_CURSOR: Final = Parameter(
+    "cursor",
+    {
+        "type": "string",
+        "pattern": r"^0{0,17}[1-9][0-9]{0,17}(-[0-9]{1,18}){2}-[0-9]{1,19}$",  # The log begins at index 1.
+        "examples": ["1042-0-1040-1750000000000000000"],
+    },
+    "The `cursor` of the last answer. Leave it out to start at the beginning of the log.",
+    expectation="the cursor of the last answer, or none",
+)
+FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
+TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
+PAGE: Final = (
+    FROM_TIME,
+    TO_TIME,
+    SORT,
+    CURSOR,
+    integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100),
+)
+_ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
+_CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
+_CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
+OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
+STRETCH_ITEMS: Final = 4_096
+_TAG: Final = "History"
+_What = Literal["trades", "fills", "orders", "transfers", "settlements"]
+
+
+async def answer_from_history(
+    desk: NodeDesk,
+    query: Query,
+    what: _What,
+    write: Callable[[FoundItem], object],
+    **conditions: Any,
+) -> HttpAnswer:
+    """Returns one page of history items that match `conditions` and the request's `symbol`, `order_id` and PAGE."""
+    question = _question(query, what, **conditions)
+    log_index = await _settle_page(desk, query, question)
+    page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
+    return HttpAnswer(Items(page.answers, write), log_index, headers=_headers_of(page))
+
+
+def _question(query: Query, what: _What, **conditions: Any) -> Find:
+    order_id, cursor = query.values.get("order_id"), query["cursor"]
+    return Find(
+        what,
+        query["limit"],
+        symbol=query.values.get("symbol"),
+        order_id=order_id,
+        from_time=query["from_time"],
+        to_time=query["to_time"],
+        cursor=cursor and tuple(map(int, cursor.split("-"))),  # The parameter's pattern guarantees two numbers.
+        newest_first=query["sort"] == "newest" and order_id is None,
+        **conditions,
+    )
+
+
+async def _settle_page(desk: NodeDesk, query: Query, page: Find) -> int:
+    """Like `settle_read`, but also waits for the cursor's log index.
+
+    The cursor may come from a node that is ahead of this one. Without the wait, the page could skip items.
+    """
+    return await settle_read(desk, query, least_index=0 if page.cursor is None else page.cursor[0])
+
+
+def _headers_of(page: Page | Lines) -> dict[str, str]:
+    headers = {COMPLETE_HEADER: str(page.complete_from)}
+    if page.cursor is not None:
+        headers[CURSOR_HEADER] = "-".join(map(str, page.cursor))
+    return headers
+
+
+def _ledger_line(line: Line) -> Json:
+    change = line.change
+    json: Json = {
+        "log_index": line.place.log_index,
+        "timestamp": line.place.timestamp,
+        "account": change.account,
+        "asset": change.asset,
+        "amount": number_text(change.amount),
+        "balance": None if line.balance is None else number_text(line.balance),
+        "cause": change.cause,
+    }
+    names = {
+        "trade_id": line.trade_id,
+        "symbol": line.symbol,
+        "order_id": change.order_id,
+        "reference": line.reference,
+        "other_account": change.other_account,
+    }
+    if line.movement is not None:
+        names |= {name: getattr(line.movement, name) for name in ("adjustment_id", "explanation")}
+        if line.movement.cause is Cause.DIVIDEND:
+            names["dividend_asset"] = line.movement.dividend_asset
+    return json | {name: value for name, value in names.items() if value is not None}
+
+
+def _event_document(answer: FoundItem) -> Raw:
+    return Raw(event_text(answer.item, {}))
+
+
+def _result_text(reads: Reads, symbol: str) -> str | None:
+    price = result_of(reads.state, symbol)
+    return None if price is None else price_text(price, instruments_of(reads.state)[symbol])
+
+
+def _settlement_document(answer: FoundItem, reads: Reads) -> Raw:
+    payout, text = decode_payout(answer.item), event_text(answer.item, {})
+    if was_refunded(reads.state, payout.symbol):
+        return Raw(b'%s,"refunded":true}' % text[:-1])
+    result = _result_text(reads, payout.symbol)
+    if result is None or result == number_text(payout.price) or not payout.quantity.mantissa:
+        return Raw(text)
+    return Raw(b'%s,"corrected_price":"%s"}' % (text[:-1], result.encode()))
+
+
+def _corrections_of(stretch: Stretch, reads: Reads, *, wants_all: bool) -> Json:
+    """Returns the corrected trades and prices that a client must apply to the rows it has already copied."""
+    moved = (line.movement for line in stretch.lines if line.movement is not None)
+    symbols = [one.symbol or "" for one in moved if one.cause is Cause.SETTLEMENT_CORRECTION]
+    trades, symbols = all_corrected(reads.state) if wants_all else (stretch.corrected_trades, symbols)
+    prices = {symbol: text for symbol in dict.fromkeys(symbols) if (text := _result_text(reads, symbol)) is not None}
+    return {name: found for name, found in (("corrected_trades", trades), ("corrected_prices", prices)) if found}
+
+
+class HistoryHandlers(Handlers):
+    @read_endpoint(
+        "/v1/fills", list[documents.Fill], query=(ACCOUNT, SYMBOL, _ORDER_ID, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_fills(self, request: Request, query: Query) -> HttpAnswer:
+        """The fills of an account's orders.
+
+        Without `account`, the answer has the fills of all accounts that the caller's key is for. If two of these trade
+        with each other, the trade has two fills.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(
+            self._desk, query, "fills", partial(fill_document, reads=self._reads), accounts=accounts
+        )
+
+    @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_trades(self, request: Request, query: Query) -> HttpAnswer:
+        """The trades of one instrument, or of all. Each fee has the name of its asset."""
+        caller = caller_of(request.scope)
+        return await answer_from_history(
+            self._desk,
+            query,
+            "trades",
+            lambda answer: trade_document(self._with_fee_assets(answer.item), self._reads, caller),
+        )
+
+    def _with_fee_assets(self, item: bytes) -> bytes:
+        """Adds the fee assets to an encoded trade. The event omits them if all fees are in the quote asset."""
+        trade = decode_trade(item)
+        if trade.maker_fee is None or trade.maker_fee_asset is not None:
+            return item
+        quote = instruments_of(self._reads.state)[trade.symbol].quote_asset
+        return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
+
+    @read_endpoint("/v1/transfers", list[TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_transfers(self, request: Request, query: Query) -> HttpAnswer:
+        """Money that came to accounts, left them, or moved between them.
+
+        Without `account`, the answer has the transfers of all accounts that the caller's key is for.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        return await answer_from_history(self._desk, query, "transfers", _event_document, accounts=accounts)
+
+    @read_endpoint("/v1/settlements", list[PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
+    async def list_settlements(self, request: Request, query: Query) -> HttpAnswer:
+        """The payout and the final profit of each position in a settled contract.
+
+        Without `account`, the answer has the settlements of all accounts that the caller's key is for. If the
+        contract's result was corrected later, `corrected_price` is the new result, and the ledger shows the difference
+        in money. `refunded` means that a refund of the question has undone this payout and its profit.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        write = partial(_settlement_document, reads=self._reads)
+        return await answer_from_history(self._desk, query, "settlements", write, accounts=accounts)
+
+    @read_endpoint(
+        "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
+    )
+    async def list_ledger(self, request: Request, query: Query) -> HttpAnswer:
+        """Every movement of one account's money, with the balance after it.
+
+        The causes are trades, fees, transfers, settlements, corrections and dividends.
+        The latest line of an asset has the balance of `GET /v1/balances` at the same log index.
+        """
+        accounts = caller_of(request.scope).accounts_for(query["account"])
+        if accounts is None or len(accounts) != 1:
+            malformed("account", "missing; a ledger is that of one account, so name it")
+        paging = _question(query, "transfers")
+        log_index = await _settle_page(self._desk, query, paging)
+        account, asset = accounts[0], query["asset"]
+        question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
+        page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
+        return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
+
+    @read_endpoint("/v1/history/rows", answers.HistoryRows, query=(_ROWS_CURSOR,), problems=OTHER_HISTORY, tag=_TAG)
+    async def list_rows(self, request: Request, query: Query) -> HttpAnswer:
+        """All rows of the next stretch of the log, for programs that keep a copy, such as `raftbook history follow`.
+
+        A stretch has at most 4,096 trades, ended orders, transfers and settlements together. A trade is in the same
+        stretch as its fills and its ledger lines. The rows are those of the accounts that the caller's key is for.
+        A node refuses the cursor of a history that is not its own, such as that of a cluster before a restore.
+        """
+        caller, reads = caller_of(request.scope), self._reads
+        accounts = caller.accounts_for(None)
+        first, passed, *last = map(int, (query["cursor"] or "1-0-0-0").split("-"))
+        if reads.state.index < (least_index := first if passed else first - 1):
+            # Only the majority can tell a node that lags from a log that a restore has made shorter.
+            await self._desk.catch_up(None, is_linearizable=True, wait_s=query["wait_s"])
+        if (log_index := await settle_read(self._desk, query)) < least_index:
+            raise _other_history()
+        question = FindStretch((first, passed), Place(*last), log_index, accounts, STRETCH_ITEMS)
+        stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
+        if stretch.last is None:
+            raise _other_history()
+        writers: dict[str, Callable[[FoundItem], object]] = {
+            "trades": lambda answer: trade_document(self._with_fee_assets(answer.item), reads, caller),
+            "fills": partial(fill_document, reads=reads),
+            "orders": partial(ended_order_document, reads=reads),
+            "transfers": _event_document,
+            "settlements": partial(_settlement_document, reads=reads),
+        }
+        given = {"accounts": accounts, "timestamp": stretch.timestamp, "resumes_at": stretch.resumes_at}
+        document: Json = {
+            "cursor": "-".join(map(str, (*stretch.cursor, *stretch.last))),
+            **{name: value for name, value in given.items() if value is not None},
+            **{what: Items(stretch.found.get(what, []), write) for what, write in writers.items()},
+            "ledger": Items(stretch.lines, _ledger_line),
+            **_corrections_of(stretch, reads, wants_all=query["cursor"] is None or stretch.resumes_at is not None),
+        }
+        return HttpAnswer(document, log_index)
+
+    @read_endpoint("/v1/history", answers.History, query=(_CHECKSUM_FROM, _CHECKSUM_TO), tag=_TAG)
+    async def history(self, request: Request, query: Query) -> HttpAnswer:
+        """How complete the history of this node is.
+
+        `checksum_from=INDEX` adds a checksum, with which you can compare the histories of nodes. The checksum is null
+        if the node lacks that log index. It covers the log up to `checksum_to`, but stops early at a gap, at the end of
+        the history, or after a few million items. Asking for it needs a key for all accounts.
+        """
+        if query["checksum_from"] is not None:
+            caller_of(request.scope).check_sees_digests()
+        log_index = await settle_read(self._desk, query)
+        history, first, wait_s = self._reads.history, query["checksum_from"], query["wait_s"]
+        extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
+        document: Json = {
+            "complete_from": extent.complete_from,
+            "kept_from": extent.removed_up_to + 1 if extent.removed_up_to else 0,
+            "gaps": [{"first": gap.after + 1, "last": gap.up_to} for gap in extent.gaps],
+        }
+        if first is not None:
+            found = await history.ask(FindChecksum(first - 1, query["checksum_to"]), Checksum, timeout_s=wait_s)
+            checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
+            document["checksum"] = checksum if found.through >= first else None
+        return HttpAnswer(document, log_index)
+
+
+def _other_history() -> ProblemError:
+    detail = (
+        "the rows before this cursor are not those of this cluster, as after a restore, which uses trade ids again; "
+        "keep the old copy, which alone has the lost rows, and begin a new copy without a cursor"
+    )
+    return ProblemError(409, "other_history", detail)
+
+
+def fill_document(answer: FoundItem, reads: Reads) -> Json:
+    """Returns one side of a trade, as the owner of the order sees it."""
+    trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
+    instrument = instruments_of(reads.state)[trade.symbol]
+    bought = (trade.taker_side is Side.BUY) == is_taker
+    json: Json = {
+        "trade_id": trade.trade_id,
+        "log_index": trade.log_index,
+        "timestamp": trade.timestamp,
+        "symbol": trade.symbol,
+        "account": trade.taker_account if is_taker else trade.maker_account,
+        "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
+        "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
+        "side": (Side.BUY if bought else Side.SELL).label,
+        "price": price_text(trade.price, instrument),
+        "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
+        "liquidity": "taker" if is_taker else "maker",
+    }
+    if (fee := fee_of(trade, instrument, is_taker=is_taker)) is not None:
+        json["fee"], json["fee_asset"] = number_text(fee[0]), fee[1]
+    if trade.auction:
+        json["auction"] = True
+    if answer.note & CLOSES:
+        json["closes_order"] = True
+    if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
+        json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
+    if is_corrected(reads.state, trade.trade_id):
+        json["corrected"] = True
+    if was_refunded(reads.state, trade.symbol):
+        json["refunded"] = True
+    return json
+
+
+def ended_order_document(answer: FoundItem, reads: Reads) -> Raw:
+    ended = ended_order_of(answer.item)
+    order = order_text(bytes(ended.order), instruments_of(reads.state))
+    accepted = b',"accepted_at":%d' % answer.note if answer.note else b""
+    reason = b',"reason":"%s"' % ended.reason.encode() if ended.reason else b""
+    return Raw(b'%s%s,"ended_at":%d%s}' % (order[:-1], accepted, ended.timestamp, reason))
+
+
+def trade_document(item: bytes, reads: Reads, caller: Caller) -> Raw | Json:
+    if caller.sees_all and not is_corrected(reads.state, trade_id_of(item)):
+        return Raw(event_text(item, instruments_of(reads.state)))
+    return listed_trade(decode_trade(item), reads, caller)
+
+
+def listed_trade(trade: Trade, reads: Reads, caller: Caller) -> Json:
+    json = trade_to_json(without_others(trade, caller.is_for), instruments_of(reads.state)[trade.symbol])
+    return json | {"corrected": True} if is_corrected(reads.state, trade.trade_id) else json

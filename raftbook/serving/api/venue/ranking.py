@@ -1,0 +1,261 @@
+"""Endpoints that rank all accounts, and that parse a roster for the operator's page."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from itertools import filterfalse
+from typing import Final, Literal
+
+import msgspec
+from starlette.requests import Request
+
+from raftbook.errors import ProblemError
+from raftbook.formats.json.documents import Ranking
+from raftbook.formats.json.numbers import number_text, parse_number, price_text
+from raftbook.formats.json.typed.iso_times import parse_bound
+from raftbook.queries import State
+from raftbook.queries.accounts import balances_of
+from raftbook.queries.listings import check_listed, live_contracts
+from raftbook.queries.venue import api_keys_of, assets_of, fee_accounts_of, instruments_of
+from raftbook.queries.worth import Held, held_by
+from raftbook.records.history.items import decode_transfer
+from raftbook.records.history.lookups import Find, Page
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.api.http import problem_codes
+from raftbook.serving.api.http.accounts import (
+    IN_ASSET,
+    SLICE_ACCOUNTS,
+    Pricing,
+    asset_in,
+    is_ranking_open,
+    of_all_accounts,
+)
+from raftbook.serving.api.http.deposits import came_in_at
+from raftbook.serving.api.http.endpoint import Endpoint, Handlers, HttpAnswer, Reading, read_endpoint
+from raftbook.serving.api.reading.body import read_document
+from raftbook.serving.api.reading.query import (
+    TRUE,
+    Parameter,
+    Query,
+    flag_parameter,
+    settle_read,
+    time_parameter,
+)
+from raftbook.extras.classroom.owners import KnownKey, Owners
+from raftbook.extras.classroom.people import REFERENCE_PREFIX, Person, Roster, check_owners, mark_done
+from raftbook.queries.ranking import Valuation
+from raftbook.extras.classroom.reader import RosterFile, read_roster_apart
+from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.server.formats.slices import SMALL_READING, Items
+from raftbook.vocabulary.events import TransferEvent
+from raftbook.vocabulary.fields import pattern_of
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN, Role, TransferType
+
+_TAG: Final = "Accounts"
+_SETTLED: Final = flag_parameter("settled", "Count a contract only when it is settled. Until then, it counts at cost.")
+_WITHOUT: Final = Parameter(
+    "without",
+    {
+        "type": "string",
+        "pattern": pattern_of(f"(?:{IDENTIFIER_PATTERN.pattern}(?:,{IDENTIFIER_PATTERN.pattern}){{0,99}})?"),
+    },
+    "Leave out these accounts, such as makers.",
+    expectation="at most 100 accounts, with commas between them",
+)
+_SINCE: Final = time_parameter("since", "Leave out accounts that had a deposit or a transfer before this time.", 0)
+_ONE_PRICE: Final = rf"(?:{SYMBOL_PATTERN.pattern})=-?[0-9]{{1,19}}(?:\.[0-9]{{1,18}})?(?:[eE][+-]?[0-9]{{1,2}})?"
+_PRICE: Final = Parameter(
+    "price",
+    {"type": "string", "pattern": pattern_of(f"{_ONE_PRICE}(?:,{_ONE_PRICE}){{0,99}}")},
+    "Use these prices instead of those of the trades, such as `ACME=50,BETA=7.5`. Each is in its market's quote asset.",
+    expectation="MARKET=PRICE, such as ACME=50; at most 100, with commas between them",
+)
+_TRANSFERS_PER_PAGE: Final = 500
+_HISTORY_WAIT_S: Final = 5.0
+_IS_OFF: Final = (
+    "the ranking is off, since it shows what others have; use an admin key, or start the nodes with `enabled = true` "
+    "under [ranking] in their configuration"
+)
+_NEEDS_ALL_ACCOUNTS: Final = (
+    "named prices would show what others hold, so they need a key for all accounts; use an admin key, or create one "
+    "with `raftbook account create NAME --role read --accounts '*'`"
+)
+
+
+class GroupHandlers(Handlers):
+    def __init__(self, desk: NodeDesk) -> None:
+        super().__init__(desk)
+        self._one_reader = asyncio.Lock()
+        self._pricing = Pricing(desk)
+
+    @read_endpoint(
+        "/v1/ranking",
+        Ranking,
+        query=(IN_ASSET, _SETTLED, _WITHOUT, _SINCE, _PRICE),
+        problems={**problem_codes.RANKING_OFF, **problem_codes.UNKNOWN_SYMBOL},
+        tag=_TAG,
+    )
+    async def ranking(self, request: Request, query: Query) -> Reading:
+        """The value and the profit of each account, the best first. Fee accounts are left out.
+
+        The value is as in `/v1/accounts/{account}/value`. The profit is the value minus the net deposits and transfers,
+        valued at the same prices. Where keys are required, this needs an admin key, unless `[ranking]` is enabled in
+        the configuration. `[ranking]` also has the defaults of `settled`, `without` and `since`. `price` needs a key
+        for all accounts, since two rankings at different prices would reveal what each account holds.
+        """
+        caller = caller_of(request.scope)
+        if not is_ranking_open(self._desk) and (caller.record is None or caller.record.role is not Role.ADMIN):
+            raise ProblemError(409, "ranking_off", _IS_OFF)
+        if query["price"] and not caller.sees_all:
+            raise ProblemError(403, "forbidden", _NEEDS_ALL_ACCOUNTS)
+        await settle_read(self._desk, query)
+        asset = asset_in(query, self._reads.state)
+        named = _named_prices(self._reads.state, query["price"])
+        usual = self._reads.config.ranking
+        settled = query["settled"] in TRUE if "settled" in query else usual.settled
+        without = query["without"].split(",") if "without" in query else usual.without
+        since = query["since"] if "since" in query or usual.since is None else parse_bound(usual.since.isoformat())
+
+        async def read() -> HttpAnswer:
+            def held(state: State, account: str) -> Held:
+                return held_by(state, account, live_contracts(state), at_cost=settled)
+
+            await self._pricing.prepare(asset, None)
+            log_index, holdings = await of_all_accounts(lambda: self._reads.feed, held, self._pricing.keep_up)
+            prices = self._pricing.prices(asset, None, named)
+            for symbol in named:
+                if settled and prices.is_open_contract(symbol):
+                    advice = "to count contracts without a result, give --at-market, or settled=false in a URL"
+                    malformed("price", f"this ranking does not use the price of {symbol}; {advice}")
+                if symbol not in prices.markets.values() and not prices.is_open_contract(symbol):
+                    used = ", ".join([*prices.markets.values()][:20] + ["contracts without a result"] * (not settled))
+                    malformed("price", f"this ranking does not use the price of {symbol}; it uses {used or 'none'}")
+            earlier = await self._funded_before(since) if since else set()
+            valuation = Valuation(prices, {*fee_accounts_of(self._reads.state), *without, *(earlier or ())})
+            found = await came_in_at(self._desk, log_index, _HISTORY_WAIT_S)
+            came_in = found or {}
+            unknown = [one for one in without if one and one not in holdings and one not in came_in]
+            # Take the accounts out one by one, since even freeing all at once would hold up the loop.
+            for count, account in enumerate([*holdings, *filterfalse(holdings.__contains__, came_in)], 1):
+                moved = None if found is None else came_in.pop(account, {})
+                valuation.add(account, holdings.pop(account, Held({}, {})), moved)
+                if count % SLICE_ACCOUNTS == 0:
+                    await self._desk.slices.yield_now()
+            ranking = valuation.ranking(settled=settled, named=named)
+            if named:
+                listed = query["price"].replace(",", ", ")
+                ranking["warnings"].insert(0, f"this ranking uses named prices, not those of the trades: {listed}")
+            if earlier is None:
+                ranking["warnings"].append(
+                    "the history of this node does not reach back to `since`, so earlier accounts are listed too"
+                )
+            if "without" in query:
+                ranking["warnings"] += [f"there is no account {one} to leave out" for one in unknown]
+            standings = valuation.standings()
+            rows = Items(range(len(valuation)), lambda _: next(standings))
+            return HttpAnswer({**ranking, "accounts": rows}, log_index)
+
+        return Reading(SMALL_READING + 1, read)
+
+    async def _funded_before(self, time: int) -> set[str] | None:
+        """Returns the accounts that had a deposit or a transfer before `time`, or None if the history is incomplete."""
+        history = self._reads.history
+
+        async def last_before(what: Literal["transfers", "trades"]) -> Page:
+            find = Find(what, 1, to_time=time, newest_first=True)
+            while not (page := await history.ask(find, Page, timeout_s=_HISTORY_WAIT_S)).answers and page.cursor:
+                find = msgspec.structs.replace(find, cursor=page.cursor)
+            return page
+
+        if (page := await last_before("transfers")).answers:
+            up_to = decode_transfer(page.answers[0].item).log_index
+        elif page.complete_from and (await last_before("trades")).answers:
+            # The history still has a trade from before `time`. So everything that it has pruned is older than `time`.
+            up_to = page.complete_from - 1
+        else:
+            return None if page.complete_from else set()
+        came_in = await came_in_at(self._desk, up_to, _HISTORY_WAIT_S)
+        return None if came_in is None else set(came_in)
+
+    @Endpoint(
+        "POST",
+        "/v1/roster",
+        (Roster,),
+        _TAG,
+        body=RosterFile,
+        example={"file": "bmFtZQpBZGEK", "deposits": [], "naming": "names"},
+        problems=(problem_codes.WITH_BODY, problem_codes.READING),
+        role=Role.ADMIN,
+    )
+    async def read_roster(self, request: Request, _: Query) -> HttpAnswer:
+        """Reads a roster, and returns the account and the deposits of each person. This changes and stores nothing.
+
+        In JSON, `file` is in base64. The caller then creates a key for each person, named `key_name`. It submits these
+        keys, and the deposits that are not marked `is_done`. The roster is refused if one of its accounts belongs to
+        somebody else.
+        """
+        given = await read_document(request, self._desk.limits, RosterFile)
+        await self._desk.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
+        assets = {name: asset.decimals for name, asset in assets_of(self._reads.state).items()}
+        earlier: dict[tuple[str, str], str] = {}
+
+        def add(transfer: TransferEvent) -> None:
+            if transfer.op is TransferType.DEPOSIT and transfer.reference.startswith(REFERENCE_PREFIX):
+                earlier[transfer.account, transfer.reference] = number_text(transfer.amount)
+
+        is_complete = await self._each_transfer(add, self._reads.state.index)
+        imported = _owners(self._reads.state, [], earlier).imported
+        async with self._one_reader:
+            roster = await read_roster_apart(given, assets, imported)
+        if roster.to_hash:
+            return HttpAnswer({"people": [], "notes": [], "to_hash": roster.to_hash}, None)
+        check_owners(roster, _owners(self._reads.state, roster.people, earlier), used_accounts=given.used_accounts)
+        mark_done(roster, earlier, is_complete=is_complete)
+        kind = {} if given.hashes is None else {"has_pseudonyms": roster.has_pseudonyms}
+        return HttpAnswer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes, **kind}, None)
+
+    async def _each_transfer(self, take: Callable[[TransferEvent], None], log_index: int) -> bool:
+        """Calls `take` for each transfer up to `log_index`. Returns whether the history has all of them."""
+        question, is_complete = Find("transfers", _TRANSFERS_PER_PAGE, newest_first=False), True
+        while True:
+            page = await self._reads.history.ask(question, Page, timeout_s=_HISTORY_WAIT_S)
+            is_complete &= page.complete_from == 0
+            for answer in page.answers:
+                transfer = decode_transfer(answer.item)
+                if transfer.log_index > log_index:
+                    return is_complete
+                take(transfer)
+            if page.cursor is None:
+                return is_complete
+            question = msgspec.structs.replace(question, cursor=page.cursor)
+
+
+def _owners(state: State, people: list[Person], paid: Iterable[tuple[str, str]]) -> Owners:
+    keys = (
+        KnownKey(key.key_id, key.name, key.role is Role.TRADE, key.accounts, key.revoked_at is not None)
+        for key in api_keys_of(state).values()
+    )
+    funded = (person.account for person in people if balances_of(state, person.account))
+    return Owners(fee_accounts_of(state), keys, funded, paid)
+
+
+def _named_prices(state: State, text: str | None) -> dict[str, int]:
+    """Reads the parameter `price`, and returns the prices in units by symbol.
+
+    A contract's price is counted from its floor, as in the engine.
+    """
+    named: dict[str, int] = {}
+    for symbol, price in (one.split("=") for one in (text.split(",") if text else ())):
+        check_listed(state, symbol)
+        if symbol in named:
+            malformed("price", f"{symbol} is named twice; give it one price")
+        market, number = instruments_of(state)[symbol], parse_number(price.encode(), -1)
+        units = None if isinstance(number, str) else number.to_units(market.price_decimals)
+        floor, cap = market.floor, MAX_INTEGER if market.cap_price is None else market.cap_price
+        if units is None or not floor <= units <= cap:
+            span = f"from {price_text(0, market)}" + f" to {price_text(cap - floor, market)}" * market.is_contract
+            malformed("price", f"{symbol} needs a price {span}, with at most {market.price_decimals} decimals")
+        named[symbol] = units - floor
+    return named

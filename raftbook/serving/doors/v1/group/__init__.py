@@ -1,1 +1,0 @@
-"""The endpoints for a group of people: its roster and its ranking."""

@@ -1,1 +1,0 @@
-"""The endpoints of a shard gateway."""

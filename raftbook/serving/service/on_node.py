@@ -1,0 +1,432 @@
+"""The Desk of a node: checks and submits the commands of clients, and serves their reports and subscriptions."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final, cast
+
+from raftbook.errors import (
+    BusyError,
+    InvalidCommandError,
+    NotEnabledError,
+    NotHeldError,
+    NotReadyError,
+    OrdersRefusedError,
+    OutcomeUnknownError,
+    ProblemError,
+    RaftbookError,
+    StorageFullError,
+)
+from raftbook.formats.json import Admit, Conditions, admitted, command_from_fields
+from raftbook.formats.json.admission import swapped_exits
+from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
+from raftbook.records.feed import Channel, MarketChannel, TapeChannel
+from raftbook.security.hmac_secrets import read_master
+from raftbook.serving.service.archived_trades import latest_trades
+from raftbook.serving.service.caller import Caller, Rules
+from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
+from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.feeds.delivery import Delivery, MessageChannel, Subscription
+from raftbook.serving.service.feeds.empty_updates import HURRY_S
+from raftbook.serving.service.feeds.staleness import StaleNotices
+from raftbook.serving.service.keys import ClusterKeys
+from raftbook.serving.service.reads import Reads
+from raftbook.serving.service.batcher import Reception, RequestReception, check_not_draining
+from raftbook.serving.service.report_warnings import ReportWarnings
+from raftbook.serving.service.request import DeskRequest, random_client_order_id
+from raftbook.serving.service.node import Service
+from raftbook.serving.service.stamping import Stamping
+from raftbook.serving.service.trade_terms import Lookups, with_trade_terms
+from raftbook.time_zones import with_offsets
+from raftbook.vocabulary.commands import (
+    OF_NEW_ORDERS,
+    CancelAll,
+    Command,
+    CorrectTrade,
+    RemoveNode,
+    SessionControl,
+    SessionStep,
+    SetSchedule,
+)
+from raftbook.vocabulary.events import SessionRejection
+from raftbook.vocabulary.execution import Report
+from raftbook.vocabulary.readers.encoded_orders import Submission
+from raftbook.vocabulary.stamps import Stamp
+from raftbook.vocabulary.types import NEWEST_LEVEL, TAPE_LEVEL, Reason, Role, SessionAction
+
+_PAUSES_S: Final = (0.0, 0.1, 0.3, 1.0, 3.0)
+"""Pauses before each attempt to cancel a disconnected client's orders. An attempt fails while the intake is full."""
+_CONTROL_S: Final = 2
+"""The time limit of an administrator's command for a FIX session.
+
+It is short, so that a delayed command does not act on a session that has changed in the meantime.
+"""
+_TAPE: Final = TapeChannel().key[:2]
+
+
+def _without_new_orders(
+    allowed: list[Command], errors: dict[int, RaftbookError], refusal: str
+) -> tuple[list[Command], dict[int, RaftbookError]]:
+    """Moves the new orders of a batch from `allowed` to `errors`, and keeps the errors sorted by position."""
+    others: list[Command] = [command for command in allowed if not isinstance(command, OF_NEW_ORDERS)]
+    if allowed and not others:
+        raise OrdersRefusedError(refusal)
+    places = [place for place in range(len(allowed) + len(errors)) if place not in errors]
+    error = OrdersRefusedError(refusal)
+    refused = {at: error for at, command in zip(places, allowed, strict=True) if isinstance(command, OF_NEW_ORDERS)}
+    return others, dict(sorted({**errors, **refused}.items()))
+
+
+class NodeDesk(Desk):
+    proxy_checked_at = float("-inf")
+    """The loop time of the last health check by a proxy that can drain a node, such as deploy/haproxy.cfg."""
+
+    def __init__(self, service: Service) -> None:
+        config = service.config
+        keys = ClusterKeys(service) if config.security.require_keys else None
+        current = None if keys is None else keys.current
+        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
+        super().__init__(config.limits, rules, keys, service.jobs)
+        self._service = service
+        self.stamping = Stamping(service)
+        self._reception = RequestReception(service, self.stamping, Caller(rules, ""))
+        self.clock = service.clock
+        self.origin = service.origin
+        self.listen_to_entries = service.listen_to_feed
+        self.reads: Reads = service
+        master_file = config.security.hmac_master_file
+        self.hmac_master = None if master_file is None else read_master(Path(master_file))
+        self.delivery = Delivery(lambda: service.feed, self.slices, partial(latest_trades, service.history))
+        self.stale_notices = StaleNotices(lambda: service.stale_since)
+        service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
+
+    def visit(self, caller: Caller, client: Client) -> NodeVisit:
+        return NodeVisit(self, self._service, caller, client)
+
+    @property
+    def unconfirmed_s(self) -> float:
+        return self._service.unconfirmed_s
+
+    def note_answer(self, caller: Caller, /) -> None:
+        self.delivery.hurry(caller.name)
+
+    def rival_clocks_ahead_ns(self) -> tuple[int, ...]:
+        return self._service.rival_clocks_ahead_ns
+
+    def check_not_draining(self) -> None:
+        check_not_draining(self._service)
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the node has a leader, and has caught up with it."""
+        return self._service.ready
+
+    @property
+    def trouble(self) -> str | None:
+        """The reason why clients should use another node, or None. An election is not such a reason."""
+        service = self._service
+        if service.draining:
+            return "the node stops"
+        if service.storage_full:
+            return "the disk of the node is full"
+        return None if service.stale_since is None else "the node is cut off from the majority"
+
+    @property
+    def order_refusal(self) -> str:
+        """The message with which the node refuses new orders, or "" if it accepts them."""
+        return self._service.submissions.order_refusal
+
+    async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
+        """Waits until the node has applied index `at_least`. A linearizable read also waits for all earlier entries."""
+        if at_least is not None and self._service.state.index < at_least:
+            await self._service.submissions.wait_applied(at_least, timeout_s=wait_s)
+        if is_linearizable:
+            await self._service.submissions.barrier(timeout_s=wait_s)
+
+    # Lookups in the state that are needed to decode and complete a command.
+
+    def admission(self, caller: Caller) -> Admit:
+        """Returns a function that checks the conditions that `caller` attaches to a command. See `admitted`."""
+
+        def admit(command: Command, conditions: Conditions) -> Command:
+            account = getattr(command, "account", None)
+            if account is not None and not caller.is_for(account):
+                # The caller may not use this account, so the command will be refused anyway. Skip the check of the
+                # order's symbol, whose error would reveal that account's orders.
+                return command
+            if type(command) is RemoveNode and not conditions.accept_history_loss:
+                self._check_removal(caller, command)
+            return admitted(command, conditions, self._service.state.exchange, self._service.log_time_now)
+
+        return admit
+
+    def _check_removal(self, caller: Caller, command: RemoveNode) -> None:
+        try:
+            caller.check_command(command)
+        except ProblemError:
+            return  # The command will be refused anyway.
+        if self._service.may_lose_history(command.node_id):
+            raise InvalidCommandError(
+                f"accept_history_loss: {command.node_id} may have the only copy of some history; ask another node, "
+                "whose history has no gap, or set this field to give that part up",
+                "accept_history_loss",
+            )
+
+    def decimals(self, caller: Caller) -> Decimals:
+        """Returns a lazy lookup of decimal places. It is used only when a command cannot be decoded."""
+        return ExchangeDecimals(self._service.state.exchange, caller.is_for)
+
+    def completed(self, caller: Caller, command: Command) -> Command:
+        """Adds the time zone's offsets to a `SetSchedule`, and returns other commands unchanged.
+
+        Raises InvalidCommandError, also for a list with swapped exits, or a 403 problem.
+        """
+        if (error := swapped_exits(command)) is not None:
+            raise error
+        if type(command) is not SetSchedule:
+            return command
+        caller.check_command(command)  # Check the rights first: looking up a time zone takes milliseconds.
+        return with_offsets(command, self._service.log_time_now)
+
+    def check_level(self, command: Command) -> None:
+        """Raises NotEnabledError if the cluster's feature level is too low for the command."""
+        self._service.submissions.check_level(command)
+
+    async def with_trade_terms(self, caller: Caller, command: Command, lookups: Lookups | None = None) -> Command:
+        """Adds the original trade's terms to a `CorrectTrade`, and returns other commands unchanged.
+
+        Raises a 403 problem, or the errors that trade_terms.py lists.
+        """
+        if type(command) is not CorrectTrade:
+            return command
+        caller.check_command(command)
+        completed = await with_trade_terms(self._service, command, lookups)
+        caller.check_current()  # The key may have been revoked meanwhile.
+        return completed
+
+    # Checking and submitting the commands of one HTTP request.
+
+    async def sort_out(
+        self, caller: Caller, elements: Sequence[Command | InvalidCommandError]
+    ) -> tuple[list[Command], dict[int, RaftbookError]]:
+        """Splits a batch into the commands that may be submitted, and the errors of the others by position.
+
+        Each element counts as a request. Raises a 429 problem if other batches have exceeded the caller's rate limit.
+        Raises NotReadyError if this node cannot look up the trade that a correction names.
+
+        While the node refuses new orders, each new order gets an error, and the other commands are still allowed. If
+        only new orders would be allowed, OrdersRefusedError is raised for the whole batch instead. In a stamped batch,
+        separate errors would each be written to the log.
+        """
+        caller.count_batch(len(elements))
+        allowed: list[Command] = []
+        errors: dict[int, RaftbookError] = {}
+        lookups = Lookups()
+        is_newest = self._service.state.exchange.feature_level == NEWEST_LEVEL
+        for place, element in enumerate(elements):
+            if isinstance(element, RaftbookError):
+                errors[place] = element
+                continue
+            try:
+                caller.check_command(element)
+                if not is_newest:
+                    self._service.submissions.check_level(element)
+                if type(element) is CorrectTrade:
+                    await self.slices.yield_now()
+                    allowed.append(await self.with_trade_terms(caller, element, lookups))
+                else:
+                    allowed.append(self.completed(caller, element))
+            except (NotReadyError, BusyError, StorageFullError):
+                raise
+            except RaftbookError as error:
+                # Drop the traceback, which would form a cycle with this frame.
+                errors[place] = error.with_traceback(None)
+        if refusal := self.order_refusal:
+            return _without_new_orders(allowed, errors, refusal)
+        return allowed, errors
+
+    def submit(
+        self,
+        caller: Caller,
+        commands: Sequence[Submission],
+        wait_s: float,
+        when_joined: Callable[[], None] = lambda: None,
+        stamp: Stamp | None = None,
+    ) -> Coroutine[None, None, Sequence[Report]]:
+        """Submits the commands of one request, and returns their reports. See `RequestReception.submit`."""
+        return self._reception.submit(caller, commands, wait_s, when_joined, stamp)
+
+    def writer(self, caller: Caller) -> ReportWriter:
+        exchange = self._service.state.exchange
+        return ReportWriter(exchange.instruments, caller, exchange.live_books)
+
+    async def control_session(
+        self, caller: Caller, session_id: int, action: SessionAction, *, refuses_loss: bool
+    ) -> None:
+        """Submits an administrator's action on a FIX session, and waits until it is executed.
+
+        Raises OutcomeUnknownError if no report arrives in time. Any other error means that nothing was done.
+        """
+        caller.check_current()
+        caller.check_role(Role.ADMIN)
+        service = self._service
+        command = SessionControl(session_id, action, refuses_loss, service.log_time_now + _CONTROL_S * 10**9)
+        sequence = service.submissions.enter_for_session("", [(command, None)])
+        execution = None
+        with contextlib.suppress(NotHeldError):
+            (report,) = await service.submissions.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S)
+            execution = report.execution
+        if execution is None:
+            raise OutcomeUnknownError(
+                "nobody has confirmed it in time; GET /v1/fix/sessions lists the session as it is"
+            )
+        if isinstance(event := execution.events[-1], SessionRejection):
+            why = (
+                "the command came too late" if event.reason is Reason.SUBMISSION_EXPIRED else "the session has changed"
+            )
+            raise ProblemError(409, event.reason.value, f"{why}, and nothing was done; try again")
+
+
+class NodeVisit(Visit):
+    def __init__(self, desk: NodeDesk, service: Service, caller: Caller, client: Client) -> None:
+        super().__init__(desk, caller, client)
+        self._desk = desk
+        self._service = service
+        self._reception = Reception(service, desk.stamping, caller, client.answer)
+        self._subscriptions: dict[Place, Subscription] = {}
+
+    # Decoding and submitting the connection's commands.
+
+    @property
+    def outstanding(self) -> int:
+        return self._reception.outstanding
+
+    def command_of(self, op: str, fields: Mapping[str, object]) -> Command:
+        admit, decimals = self._desk.admission(self.caller), self._desk.decimals(self.caller)
+        command = command_from_fields(
+            op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
+        )
+        return self._desk.completed(self.caller, command)
+
+    def writer(self) -> ReportWriter:
+        return self._desk.writer(self.caller)
+
+    def warnings(self, executed: Sequence[DeskRequest], /) -> Mapping[DeskRequest, str]:
+        warnings = ReportWarnings(self._desk.reads, self.caller, [request.command for request in executed])
+        found = warnings.of([cast("Report", request.report) for request in executed])
+        return {executed[place]: warning for place, warning in found.items()}
+
+    def _enter(self, requests: Sequence[DeskRequest]) -> None:
+        self._reception.enter(requests)
+
+    async def _finish(self) -> None:
+        self._desk.stale_notices.closed(self.client.outlet)
+        self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
+        await self._reception.close()
+
+    async def _cancel_all(self, command: CancelAll) -> None:
+        for pause_s in _PAUSES_S:
+            await asyncio.sleep(pause_s)
+            with contextlib.suppress(BusyError):
+                # If the caller has a batch pending, the cancel is queued after it.
+                batch_of = self.caller.name if self._service.submissions.has_batch_of(self.caller.name) else None
+                await self._service.submissions.submit([command], wait_s=0.0, batch_of=batch_of)
+                return
+        raise BusyError("the intake stays full")
+
+    # Submitting the commands of a FIX session. Unlike other connections, a session waits when the node is busy, and
+    # reads the results of its commands from the exchange's state.
+
+    def has_room(self, outstanding: int) -> bool:
+        return outstanding < self._limits.max_outstanding_per_connection
+
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> range:
+        """Submits all of a FIX session's `steps` or none of them, and returns their sequence numbers.
+
+        The door must already have counted each request once against the rate limits.
+
+        Raises:
+            BusyError, StorageFullError: call again later, with the same first step.
+            ProblemError: the caller may not send one of the requests.
+        """
+        if self._service.submissions.has_batch_of(self.caller.name) and any(
+            request is not None for _, request in steps
+        ):
+            raise BusyError("an earlier batch of this client is not executed yet")
+        checked = [] if self.caller.is_unrestricted else [request for _, request in steps if request is not None]
+        if checked:
+            self.caller.check_current()
+        for command in checked:
+            self.caller.check_command(command)
+        first_sequence = self._service.submissions.enter_for_session(account, steps)
+        for command in checked:
+            self.caller.count_orders(command)
+        return range(first_sequence, first_sequence + len(steps))
+
+    # Subscribing the connection to this node's feeds.
+
+    @property
+    def subscriptions(self) -> Mapping[Place, Subscription]:
+        return self._subscriptions
+
+    def after_catch_up(self, place: Place, then: Callable[[], None], /) -> None:
+        if place in self._subscriptions:
+            self._subscriptions[place].after_catch_up(then)
+        else:
+            then()
+
+    def place_of(self, channel: Channel) -> Place:
+        return channel.key[:2]
+
+    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
+        def fail(problem: Exception) -> None:
+            self.unsubscribe(place)
+            options.fail(problem)
+
+        if isinstance(channel, TapeChannel):
+            service = self._service
+            level = service.state.exchange.feature_level
+            if level < TAPE_LEVEL and not service.ready:
+                raise NotReadyError("this node has not caught up yet; try again, or use another node")
+            if level < TAPE_LEVEL:
+                raise NotEnabledError(
+                    f"the cluster has feature level {level}, but the tape needs {TAPE_LEVEL}; when all nodes run this "
+                    "release, its operator raises the level with `raftbook cluster upgrade`"
+                )
+            channel = channel._replace(blocks=lambda: service.state.blocks)
+        self.follow(place, channel, options._replace(fail=fail))
+
+    def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:
+        """Subscribes without the checks of `subscribe`. Use it for public channels, or after checking the caller."""
+        self.unsubscribe(place)
+        outlet, tell_stale = self.client.outlet, self.client.tell_stale
+        self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
+        self._subscriptions[place] = self._desk.delivery.subscribe(self.caller.name, outlet, channel, *options)
+
+    def merge_empty_updates(self) -> None:
+        """Lets the node delay and merge the caller's tape updates that have no entries.
+
+        An update is still sent at once if one of the caller's own commands may have caused it. That is judged by the
+        key's accounts, since the caller may have sent the command to any node.
+        """
+        caller, tape = self.caller, self._subscriptions.get(_TAPE)
+        if tape is not None and (record := caller.record) is not None:
+            if not caller.may_submit:
+                tape.awaits = frozenset([caller.name])
+            elif record.role is Role.TRADE and not caller.sees_all:
+                tape.awaits = frozenset([caller.name, *record.accounts])
+
+    def hurry_tape(self) -> None:
+        if _TAPE in self._subscriptions:
+            self._desk.delivery.hurry(self.caller.name, HURRY_S)
+
+    def unsubscribe(self, place: Place) -> int | None:
+        subscription = self._subscriptions.pop(place, None)
+        if subscription is None:
+            return None
+        self._desk.delivery.unsubscribe(subscription)
+        return subscription.position

@@ -1,0 +1,47 @@
+"""The read-only interface of a node, for doors. Nothing here submits a command."""
+
+from __future__ import annotations
+
+from typing import Protocol, TypeVar
+
+from raftbook.cluster.config.cluster import Config
+from raftbook.records.feed import Feed
+from raftbook.records.history.lookups import Query
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.execution import Report
+
+_AnswerT = TypeVar("_AnswerT")
+
+
+class History(Protocol):
+    """Answers queries about the past. `HistoryKeeper` documents the methods."""
+
+    @property
+    def fault(self) -> str | None: ...
+    async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT: ...
+
+
+class Reports(Protocol):
+    """Looks up the reports of submitted commands. See cluster/node/submissions.py."""
+
+    async def submission(self, origin: str, first_sequence: int, count: int, *, wait_s: float) -> list[Report]: ...
+
+
+class Reads(Protocol):
+    """A read-only view of a node. Everything that a door reads between two awaits is from the same log index."""
+
+    @property
+    def config(self) -> Config: ...
+    @property
+    def state(self) -> StateMachine: ...
+    @property
+    def feed(self) -> Feed: ...
+    @property
+    def history(self) -> History: ...
+    @property
+    def submissions(self) -> Reports: ...
+    @property
+    def log_time_now(self) -> int: ...
+    @property
+    def stale_since(self) -> int | None: ...
+    async def wait_joined(self, *, timeout_s: float) -> None: ...

@@ -1,0 +1,125 @@
+"""Requests with a single command share one way into the node."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import weakref
+from types import SimpleNamespace
+
+import pytest
+
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.errors import BusyError
+from raftbook.serving.service.caller import Rules
+from raftbook.serving.service.exchange_service import Client
+from raftbook.serving.service.feeds.outlet import Outlet
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.batcher import PART
+from raftbook.serving.service.request import DeskRequest
+from raftbook.extras.shards.service import ShardDesk
+from raftbook.vocabulary.commands import CancelAll
+from raftbook.vocabulary.types import Side
+from tests.engine.exchanges import ACME, limit
+from tests.support.memory_node import MemoryNode
+
+
+@pytest.fixture
+async def service():
+    service = MemoryNode()
+    service.execute(ACME)
+    return service
+
+
+@pytest.fixture
+async def submit(service):
+    desk = NodeDesk(service)
+
+    async def submit(*commands, wait_s=60.0):
+        return (await desk.submit(desk.admit("127.0.0.1"), commands, wait_s))[0]
+
+    return submit
+
+
+def order(name):
+    return limit("alice", name, Side.BUY, 100, 1)
+
+
+async def test_requests_in_one_loop_iteration_are_submitted_together_and_each_gets_a_report(
+    service, submit, monkeypatch
+):
+    sizes, enter = [], service.submissions.enter
+    monkeypatch.setattr(
+        service.submissions, "enter", lambda commands, *rest: sizes.append(len(commands)) or enter(commands, *rest)
+    )
+    reports = await asyncio.gather(*[submit(order(name)) for name in "abc"])
+    assert ([report.execution.order.client_order_id for report in reports], sizes) == ([*"abc"], [3])
+
+
+@pytest.mark.parametrize("count", [1, 2], ids=["alone", "in a batch"])
+async def test_cancel_all_runs_after_earlier_requests_and_before_later_ones(service, submit, count):
+    await asyncio.gather(submit(order("a")), submit(*[CancelAll("alice")] * count), submit(order("b")))
+    assert [one.client_order_id for one in service.state.exchange.orders()] == ["b"]
+
+
+async def test_a_request_that_times_out_or_is_canceled_does_not_affect_the_others(service, submit):
+    service.stall()
+    given_up, patient = (asyncio.create_task(submit(order(name))) for name in "ab")
+    assert (await submit(order("c"), wait_s=0.001)).execution is None
+    given_up.cancel()
+    service.resume()
+    assert (await patient).execution.accepted
+    assert len(service.state.exchange.orders()) == 3
+
+
+async def test_a_busy_error_is_raised_without_leaving_a_reference_cycle(service, submit):
+    service.busy_answers = 1
+    gc.disable()
+    try:
+        with pytest.raises(BusyError) as raised:
+            await submit(order("a"))
+        problem = weakref.ref(raised.value)
+        del raised
+        assert problem() is None
+    finally:
+        gc.enable()
+
+
+def visit_of(desk):
+    return desk.visit(desk.admit("127.0.0.2"), Client(Outlet(SimpleNamespace(), 1 << 20)))
+
+
+@pytest.mark.wide
+async def test_a_command_with_its_own_caller_runs_after_the_large_batch_of_that_caller(service):
+    desk = NodeDesk(service)
+    visit, request = visit_of(desk), DeskRequest(CancelAll("alice"), 60.0, None)
+    request.caller = desk.admit("127.0.0.1")
+    service.stall()
+    await desk.submit(request.caller, [order(f"a{number}") for number in range(3 * PART)], 0.0)
+    visit.enter([request])
+    await asyncio.sleep(1)
+    service.resume()
+    await visit.close()
+    await service.submissions.settle(timeout_s=1)
+    assert not service.state.exchange.orders()
+
+
+async def test_a_node_reports_a_failing_job_if_it_cannot_cancel_after_a_disconnect(service):
+    visit = visit_of(NodeDesk(service))
+    visit.cancel_on_close("alice")
+    service.busy_answers = 1_000
+    await visit.close()
+    assert ["`busy`" in phrase for phrase in service.jobs.failing()] == [True]
+
+
+async def test_a_forwarding_desk_tries_every_cancel_after_a_disconnect_even_if_one_fails():
+    async def submit(commands, _wait_s):
+        accounts.extend(command["account"] for command in commands)
+        raise BusyError("not now")
+
+    accounts = []
+    visit = visit_of(ShardDesk(SimpleNamespace(submit=submit), LimitsConfig(), Rules()))
+    for account in ("alice", "bob"):
+        visit.cancel_on_close(account)
+    await visit.close()
+    assert accounts == ["alice", "bob"]
