@@ -12,7 +12,6 @@ COPY requirements.lock .
 RUN /opt/raftbook/bin/pip install --no-deps --require-hashes --requirement requirements.lock
 COPY pyproject.toml hatch_build.py README.md LICENSE CHANGELOG.md ./
 COPY raftbook raftbook
-COPY raftbook_bench raftbook_bench
 COPY cli cli
 COPY cluster_configs cluster_configs
 RUN /opt/raftbook/bin/pip wheel --no-deps --wheel-dir dist .

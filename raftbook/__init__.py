@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from raftbook.basics.references import stored_reference
     from raftbook.client import RaftbookClient, SyncClient, connect
     from raftbook.errors import RaftbookError
-    from raftbook.instance.handle import Instance
     from raftbook.extras.sandbox.memory.exchange import in_memory
+    from raftbook.instance.handle import Instance
 
 __version__ = "0.14.0"
 
@@ -33,7 +33,7 @@ __all__ = [
 _MODULES = {
     "Instance": "instance.handle",
     "RaftbookError": "errors",
-    "in_memory": "sandbox.memory.exchange",
+    "in_memory": "extras.sandbox.memory.exchange",
     "stored_reference": "basics.references",
 }
 

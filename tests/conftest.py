@@ -26,10 +26,11 @@ from tests.tiers import NEEDS_LINUX, PLAIN_TIERS, leave_one_tier_each, may_have_
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
 IN_VIRTUAL_TIME = (
-    *(f"tests/{folder}/" for folder in ("binance", "client", "instance", "maker")),
-    *(f"tests/serving/{folder}/" for folder in ("desk", "doors", "server", "sharding")),
+    *(f"tests/{folder}/" for folder in ("client", "instance")),
+    *(f"tests/extras/{folder}/" for folder in ("binance", "fix", "maker", "shards")),
+    *(f"tests/serving/{folder}/" for folder in ("api", "interfaces", "server", "service")),
     *(f"tests/cli/test_{name}.py" for name in ("dry_run", "live_ladder", "watch")),
-    *(f"tests/cluster/node/test_{name}.py" for name in ("feed_keeper", "lone_orders", "publisher", "service")),
+    *(f"tests/cluster/node/test_{name}.py" for name in ("feed_updater", "lone_orders", "publisher", "service")),
     "tests/cluster/node/test_leader_transfers.py",
 )
 

@@ -23,9 +23,8 @@ TIERS: Final = ("quick", "wide", "system", "campaign", "long")
 PLAIN_TIERS: Final = ("quick", "wide")
 """The tiers that need only Python."""
 OPTIONAL: Final = (
-    *(f"tests/{folder}/" for folder in ("binance", "fuzzing", "maker", "sandbox", "trials")),
-    *(f"tests/formats/{folder}/" for folder in ("fix", "order_files", "price_files")),
-    *(f"tests/serving/{folder}/" for folder in ("extras/fix", "group", "sharding")),
+    "tests/extras/",
+    "tests/fuzzing/",
     *(f"tests/cli/test_{name}.py" for name in ("bench", "demo", "follow", "other_engines", "simulate", "top")),
     *(f"tests/cli/test_{name}.py" for name in ("dry_run_of_files", "match", "order_file", "own_ids", "spreadsheet")),
 )

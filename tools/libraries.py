@@ -28,10 +28,10 @@ import raftbook
 from raftbook.client.transport.websocket import WebSocket
 from raftbook.engine.state.level_tree import LevelTree, Node
 from raftbook.extras.sandbox.memory import loop
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.serving.server.client_frames import read_plain_frames
 from raftbook.serving.server.formats.frames import text_frame
 from raftbook.state_machine import StateMachine
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import cbor, encode_command
 from raftbook.vocabulary.entry_bytes import RawRun, encode_entry, read_entry
 

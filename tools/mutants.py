@@ -81,7 +81,7 @@ ORDERS: Final = Part(
         **whole("cluster.replication", "membership outbox raft_core raft_node replicator voter_side sequencer"),
         "cluster.intake": "*",
         "engine.state.senders": "*",
-        "serving.desk.stamping": "*",
+        "serving.service.stamping": "*",
         "vocabulary.stamp_bytes": "*",
         **whole("client", "batch_sender sender"),
         "tape.mirror": "*",
@@ -100,8 +100,8 @@ ORDERS: Final = Part(
 )
 HISTORY: Final = Part(
     {
-        **whole("records.history", "extent joints proofs recovered remains salvage"),
-        **whole("records.history.worker", "adopted aside confirmation joint_scan limits mending"),
+        **whole("records.history", "extent joints proofs recovered retained_totals salvage"),
+        **whole("records.history.worker", "adopted confirmation gap_fill joint_scan limits quarantine"),
         "records.history.worker.process": "_* run_slice !_ask_for_terms",
         "records.history.store": (
             "*_extent _changing add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* "
@@ -109,7 +109,7 @@ HISTORY: Final = Part(
         ),
         "records.history.blocks": "*_end* joins_head",
         "records.history.search.copies": "find_items items_among _packed_remains",
-        "cluster.node.history_keeper": "* !_start_process !_serve !_tell_terms",
+        "cluster.node.history_client": "* !_start_process !_serve !_tell_terms",
         "cluster.node.history_supply": "*",
         "cluster.node.service": "_review_history _may_compact",
     },
@@ -152,8 +152,8 @@ CLOCKS: Final = Part(
         "cluster.member.clocks": "*",
         "cluster.member.member": "*clock* log_time_*",
         "security.authentication": "add has_forgotten _forget _is_timely",
-        "serving.desk.keys": "of_claim _clocks",
-        "serving.doors.fix.protocol.session": "_choose_clock",
+        "serving.service.keys": "of_claim _clocks",
+        "extras.fix.protocol.session": "_choose_clock",
         "client.transport.authentication": "refused heard now_ns executed has_passed",
     },
     (

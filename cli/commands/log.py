@@ -80,7 +80,7 @@ def replay(
 
     `digest` is what `raftbook verify` compares between nodes at the same index.
     """
-    from cli.extras.files.matcher import book_of
+    from cli.common.local_engine import book_of
     from raftbook.cluster.offline import events_to_json, node_to_json, state_to_json
 
     if first is not None and not events:

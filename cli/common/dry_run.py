@@ -3,43 +3,33 @@
 The commands run in a local engine, loaded with the book that a node publishes. The estimate therefore misses hidden
 quantity, other accounts' stop orders, and commands that would arrive first. All else is as in a real submission:
 instrument rules and status, the account's own orders, matching, the API key's rights, and how a file is read.
-
-Corrections and dividends depend on all accounts and on past trades. A file that contains such a command, or that edits
-or settles a prediction-market question, is therefore sent to a node, which runs it on a copy of its state.
 """
 
 from __future__ import annotations
 
-import asyncio
-from collections import Counter
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
 import typer
 
 from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import remedy_of
+from cli.common.local_engine import ORIGIN, execute
+from cli.common.market_view import MarketView, exchange_of, view_for
 from cli.common.obstacles import check_cluster, refusal_of_key
 from cli.common.submission import new_client_order_id
-from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
+from cli.display.errors import ExitCode, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, wants_table
-from cli.extras.files.bulk_submission import LostAnswers, commands_of, default_path, is_repeat, refusal
-from cli.common.market_view import MarketView, exchange_of, view_for
-from cli.extras.files.matcher import ORIGIN, execute
-from cli.extras.files.order_file import FileCommand, FileOptions, UnreadableLinesError
-from raftbook.engine.adjustments import Adjustment
-from raftbook.errors import InvalidCommandError, NotEnabledError
+from raftbook.errors import NotEnabledError
 from raftbook.formats.json import (
     Conditions,
     Json,
     KeptConditions,
     admitted,
     command_from_fields,
-    command_from_json,
     decimal_text,
     event_to_json,
     order_to_json,
@@ -49,7 +39,7 @@ from raftbook.formats.json.numbers import average_price, number_text, price_text
 from raftbook.serving.service.order_warnings import warning_of_orders
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.command_bytes import first_level
-from raftbook.vocabulary.commands import OF_TRADERS, Command, EditQuestion, NewOrder, SettleQuestion
+from raftbook.vocabulary.commands import OF_TRADERS, Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.types import Number, OrderStatus
 
@@ -58,9 +48,8 @@ if TYPE_CHECKING:
     from raftbook.vocabulary.execution import Execution
 
 CAVEAT: Final = "without hidden quantity, stops of other accounts, and orders that arrive first"
-_REPEATED: Final = "had been entered before and would not be entered again"
-_OF_THE_LOG: Final = ("sequence", "log_index", "timestamp", "made_at", "made_index", "made_event")
-_UNCERTAIN: Final = (*_OF_THE_LOG, "trade_id", "trailing_since")
+OF_THE_LOG: Final = ("sequence", "log_index", "timestamp", "made_at", "made_index", "made_event")
+_UNCERTAIN: Final = (*OF_THE_LOG, "trade_id", "trailing_since")
 """Fields whose values depend on when a command enters the Raft log. A dry run does not print them."""
 _UNKNOWN_TO_A_DRY_RUN: Final = {
     "reference": "which references were used before",
@@ -68,7 +57,6 @@ _UNKNOWN_TO_A_DRY_RUN: Final = {
     "node_id": "the nodes of the cluster",
 }
 """Maps a command field to the data that a dry run lacks to check it. A command with such a field gets a warning."""
-_Entry = FileCommand | Mapping[str, Any]
 """A command of a file, or the rejection of a line of a pipe."""
 
 
@@ -245,7 +233,7 @@ def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFo
     read(fields, admit=KeptConditions())  # Check the fields before a node is asked.
     fields = {**fields, **decimals.missing_account(op, fields)}
     command = read(fields, admit=conditions)
-    dry_run = talk(access, lambda client: _dry_run_of([command], client, access))
+    dry_run = talk(access, lambda client: dry_run_of([command], client, access))
     command = dry_run.admit(command, conditions.conditions)
     outcome = dry_run.try_out(command)
     if wants_table(output):
@@ -262,76 +250,7 @@ def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFo
         raise typer.Exit(ExitCode.FAILED)
 
 
-def dry_run_file(file: str, options: FileOptions, *, access: Access, output: OutputFormat | None) -> None:
-    """Reads all of `file`, and prints the estimated result of each line. Later commands see earlier ones' effects."""
-    decimals = NodeDecimals(access)
-    try:
-        with commands_of(file, options, access, decimals, LostAnswers(default_path())) as (arriving, count):
-            entries = asyncio.run(_all_of(arriving))
-    except UnreadableLinesError as error:
-        for line, fault in error.faults:
-            _print_line({"dry_run": True, **refusal(line, fault)}, output)
-        raise WrongUsageError(f"the whole file would be refused: {error}") from error
-    lines = [entry for entry in entries if isinstance(entry, FileCommand)]
-    read = [_command_of(line, decimals) for line in lines]
-    if any(isinstance(command, Adjustment | EditQuestion | SettleQuestion) for command, _ in read):
-        tried = iter(talk(access, lambda client: _tried_by_node(lines, client)))
-        caveat = "a node has tried the file on a copy of its state"
-    else:
-        dry_run = talk(access, lambda client: _dry_run_of([command for command, _ in read], client, access))
-        tried = (_tried_here(dry_run, line.line, *one) for line, one in zip(lines, read, strict=True))
-        caveat = f"this is an estimate at log index {dry_run.log_index}, {CAVEAT}"
-    counts: Counter[str] = Counter()
-    outcome: Mapping[str, Any]
-    for entry in entries:
-        if isinstance(entry, FileCommand):
-            outcome = {**next(tried), "line": entry.line}
-            counts[_REPEATED if is_repeat(entry, outcome) else f"would be {outcome['status']}"] += 1
-        else:
-            outcome = entry
-            counts["would be rejected"] += 1
-        _print_line({"dry_run": True, **outcome}, output)
-    outcomes = ", ".join(f"{count:,} {words}" for words, count in sorted(counts.items())) or "no commands"
-    tell(f"{outcomes}; nothing was submitted; {caveat}")
-    if counts["would be rejected"] or (counts[_REPEATED] and count is not None and not options.resume):
-        raise typer.Exit(ExitCode.FAILED)
-
-
-def _tried_here(dry_run: DryRun, line: int, command: Command, conditions: Conditions) -> Mapping[str, Any]:
-    try:
-        return dry_run.try_out(dry_run.admit(command, conditions))
-    except InvalidCommandError as error:
-        return refusal(line, error)
-
-
-async def _tried_by_node(lines: Sequence[FileCommand], client: RaftbookClient) -> list[Mapping[str, Any]]:
-    await check_cluster(client)
-    reports = await client.dry_run_many(line.document for line in lines)
-
-    def certain(event: Mapping[str, object]) -> Json:
-        return {name: value for name, value in event.items() if name not in _OF_THE_LOG}
-
-    return [{**one, "log_index": client.log_index, "events": [*map(certain, one["events"])]} for one in reports]
-
-
-async def _all_of(entries: AsyncIterator[_Entry]) -> list[_Entry]:
-    return [entry async for entry in entries]
-
-
-def _command_of(entry: FileCommand, decimals: NodeDecimals) -> tuple[Command, Conditions]:
-    kept = KeptConditions()
-    return command_from_json(msgspec.json.encode(entry.document), admit=kept, decimals=decimals), kept.conditions
-
-
-def _print_line(outcome: Mapping[str, Any], output: OutputFormat | None) -> None:
-    if wants_table(output):
-        print(f"line {outcome['line']} {in_words(outcome)}")
-    else:
-        print_json(outcome)
-    tell_warning(outcome, outcome["line"])
-
-
-async def _dry_run_of(commands: Sequence[Command], client: RaftbookClient, access: Access) -> DryRun:
+async def dry_run_of(commands: Sequence[Command], client: RaftbookClient, access: Access) -> DryRun:
     await check_cluster(client)
     forbidden = {
         account: detail

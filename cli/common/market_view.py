@@ -7,8 +7,8 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cli.common.decimals import instrument_named
+from cli.common.local_engine import execute
 from cli.display.errors import WrongUsageError
-from cli.extras.files.matcher import execute
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.listing import Fees
 from raftbook.engine.questions import symbols_added

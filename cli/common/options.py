@@ -400,3 +400,10 @@ class Read(NamedTuple):
             default=...,
         ),
     ] = None
+
+
+ROSTER_SHEET: Final = "The roster's sheet, if the workbook has several."
+ROSTER_COLUMN: Final = (
+    "Which roster column has name, first, last, email, id, account or an asset: name=Pupil, USD=3, skip=4."
+)
+ROSTER_ENCODING: Final = "The encoding of a roster that is not Unicode, such as cp1252 or cp1250."

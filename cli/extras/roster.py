@@ -1,12 +1,12 @@
-"""`raftbook account import` and `raftbook ranking`: a group of people, from its roster to its result."""
+"""`raftbook account import`, and the names for `raftbook ranking --roster`."""
 
 from __future__ import annotations
 
 import tempfile
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 import typer
@@ -15,8 +15,7 @@ from cli.common import options
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result, wants_table
-from cli.display.spreadsheet import RANKING_COLUMNS, print_rows
-from cli.display.tables import ASK_STYLE, BID_STYLE, Cell, Column, FittingTable, Json
+from cli.display.tables import Column, FittingTable, Json
 from raftbook.basics.durable_files import write_whole
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
     from raftbook.extras.classroom.owners import Owners
     from raftbook.extras.classroom.people import Person, Roster, RosterDeposit
 
-app = typer.Typer()
-
 _COMMANDS_AT_ONCE: Final = 200
 _AGAIN: Final = "run the same command again: it adds only what is missing"
 _FINAL_REASONS: Final = ("duplicate_reference", "unknown_asset", "quantity_too_precise", "out_of_range")
@@ -37,108 +34,36 @@ _FINAL_REASONS: Final = ("duplicate_reference", "unknown_asset", "quantity_too_p
 
 Every import sends the same reference for that deposit, and the refusal has used the reference up.
 """
-_SHEET: Final = "The roster's sheet, if the workbook has several."
-_COLUMN: Final = "Which roster column has name, first, last, email, id, account or an asset: name=Pupil, USD=3, skip=4."
-_ENCODING: Final = "The encoding of a roster that is not Unicode, such as cp1252 or cp1250."
 _NEEDS_ADMIN: Final = "an import needs an admin key, which `raftbook account create NAME --role admin` creates"
 
 
-def _profit(row: Json) -> Cell:
-    profit = row["profit"]
-    if profit is None or not profit.strip("0."):
-        return profit or "unknown"
-    return (profit, ASK_STYLE) if profit.startswith("-") else (f"+{profit}", BID_STYLE)
-
-
-STANDINGS: Final = (
-    Column("rank", "rank", right=True),
-    Column("account", "account"),
-    Column("name", "name", wrapped=True, rare=True),
-    Column("value", "value", right=True),
-    Column("profit", _profit, right=True),
-    Column("without", "without", rare=True),
-)
-
-
-@app.command()
-@options.grouped
-def ranking(
-    *,
-    asset: str | None = options.text(
-        "--in", "ASSET", "The currency of the values, such as USD. Default: the markets' common quote asset."
-    ),
-    settled: bool | None = typer.Option(
-        None,
-        "--settled/--at-market",
-        help="--settled values unsettled contracts at cost; --at-market at their market price.",
-    ),
-    without: list[str] | None = options.text("--without", "ACCOUNT", "Leave out this account, such as a maker."),
-    since: int | None = options.text(
-        "--since", "TIME", "Leave out accounts first funded before this date or time.", parser=options.bound
-    ),
-    price: list[str] | None = options.text(
-        "--price", "MARKET=PRICE", "Value an instrument at this price instead of its last trade, such as ACME=50."
-    ),
-    roster: str | None = options.text(
-        "--roster", "FILE", "Show people's names from this roster file. Pseudonyms need the admin key that imported it."
-    ),
-    sheet: str | None = options.text("--sheet", "NAME", _SHEET),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", _COLUMN),
-    encoding: str | None = options.text("--encoding", "NAME", _ENCODING),
-    read: options.Read,
+def with_people(
+    rank: Callable[[RaftbookClient], Awaitable[Ranking]],
     access: Access,
-    output: options.OutputOrCsv = None,
-) -> None:
-    """Shows the value and the profit of each account, the best first.
-
-    It needs an admin key, unless the nodes have `enabled = true` under `[ranking]`. That section also sets defaults for
-    the options.
-    """
+    file: str,
+    sheet: str | None,
+    named: list[str],
+    encoding: str | None,
+) -> tuple[Ranking, dict[str, Person]]:
+    """Returns the ranking, and the people of the roster in `file` by their accounts."""
     from raftbook.extras.classroom.roster import read_roster
 
-    if roster is None and (sheet is not None or named or encoding is not None):
-        raise WrongUsageError("--sheet, --column and --encoding describe the roster; add --roster FILE")
-    prices = dict(one.partition("=")[::2] for one in price or ())
-    if len(prices) < len(price or ()) or not all(prices.values()):
-        raise WrongUsageError("--price takes MARKET=PRICE, once for each market, as in --price ACME=50")
-    data = None if roster is None else _content(roster)
+    data = _content(file)
 
     async def run(client: RaftbookClient) -> tuple[Ranking, dict[str, Person]]:
-        found = await client.ranking(
-            asset, settled=settled, without=without or None, since=since, prices=prices, **read._asdict()
-        )
-        if data is None:
-            return found, {}
+        found = await rank(client)
         assets = {one["asset"]: one["decimals"] for one in await client.assets()}
         accounts = [row["account"] for row in found["accounts"]]
-        reading = partial(read_roster, data, assets, [], sheet, named or [], accounts, encoding=encoding)
+        reading = partial(read_roster, data, assets, [], sheet, named, accounts, encoding=encoding)
         try:
             # The accounts may be pseudonyms, which are derived from the admin key's secret. So read the roster both
             # with and without that secret.
             rosters = [reading(secret=secret) for secret in {None, _admin_secret(access)}]
             return found, {person.account: person for one in rosters for person in one.people}
         except InvalidCommandError as error:
-            raise WrongUsageError(f"{roster} cannot be read as a roster:\n{error}") from error
+            raise WrongUsageError(f"{file} cannot be read as a roster:\n{error}") from error
 
-    ranked, people = talk(access, run)
-    found: dict[str, Any] = dict(ranked)
-    columns: Sequence[str] = RANKING_COLUMNS
-    if roster is not None:
-        columns = (*columns, "name", "detail")
-        for row in found["accounts"]:
-            person = people.get(row["account"])
-            row |= {"name": person and person.name, "detail": person and person.detail}
-        if found["accounts"] and not any(row["name"] for row in found["accounts"]):
-            tell(f"nobody of {roster} is in the ranking; for pseudonyms, use the admin key that imported it")
-    if since and not found["accounts"]:
-        tell("--since leaves no account: it leaves out all that got money before that time; try an earlier one")
-    rows = (
-        {**row, "asset": found["asset"], "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"]
-    )
-    title = f"Ranking by {found['ranked_by']}, in {found['asset']}" + ", settled only" * ("settled" in found)
-    print_result(found, output, lambda _: FittingTable(title, STANDINGS, rows), lambda _: print_rows(columns, rows))
-    for warning in found["warnings"]:
-        tell(warning)
+    return talk(access, run)
 
 
 def _content(file: str) -> bytes:
@@ -189,9 +114,9 @@ def import_(
     page_url: str | None = options.text(
         "--page-url", "URL", "The address at which people reach the trading page. The default is that of the node."
     ),
-    sheet: str | None = options.text("--sheet", "NAME", _SHEET),
-    named: list[str] | None = options.text("--column", "FIELD=COLUMN", _COLUMN),
-    encoding: str | None = options.text("--encoding", "NAME", _ENCODING),
+    sheet: str | None = options.text("--sheet", "NAME", options.ROSTER_SHEET),
+    named: list[str] | None = options.text("--column", "FIELD=COLUMN", options.ROSTER_COLUMN),
+    encoding: str | None = options.text("--encoding", "NAME", options.ROSTER_ENCODING),
     pseudonyms: bool = options.flag("--pseudonyms", "Also replace the accounts of a column account with pseudonyms."),
     names: bool = options.flag(
         "--names", "Make accounts from real names. The exchange keeps them for ever, and a ranking shows them."
@@ -371,9 +296,9 @@ def _refuse_foreign_pseudonyms(roster: Roster, listed: Sequence[ApiKey], api_key
     Each admin key derives different pseudonyms. So if the roster lists the same people, `api_key` would give them
     second accounts.
     """
-    from raftbook.security.signing import parse_key
     from raftbook.extras.classroom.keys import keys_of
     from raftbook.extras.classroom.pseudonyms import PSEUDONYM
+    from raftbook.security.signing import parse_key
 
     accounts = {account for key in listed for account in key["accounts"]}
     if api_key is None or any(person.account in accounts for person in roster.people):
@@ -412,8 +337,8 @@ async def _earlier_deposits(client: RaftbookClient) -> tuple[dict[tuple[str, str
 
 def _keys(roster: Roster, api_key: str | None, listed: Sequence[ApiKey]) -> dict[str, PersonalKey]:
     """Returns each person's key, by account. Empty without an admin key."""
-    from raftbook.security.signing import parse_key
     from raftbook.extras.classroom.keys import keys_of
+    from raftbook.security.signing import parse_key
 
     if api_key is None:
         return {}

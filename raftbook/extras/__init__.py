@@ -1,1 +1,1 @@
-"""Clusters under faults: simulated ones, and real processes."""
+"""The optional products, one in each folder. A node, an instance and a client run without them."""

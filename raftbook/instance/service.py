@@ -29,14 +29,14 @@ from raftbook.instance.relay import Relay, document_of
 from raftbook.instance.venue import VENUE, Venue
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.security.authentication import unauthenticated
+from raftbook.serving.forwarding.channel import ForwardingVisit
+from raftbook.serving.forwarding.upstream import Outcome, Upstream
+from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.serving.service.feeds.delivery import Subscription
 from raftbook.serving.service.keys import Keys
 from raftbook.serving.service.request import DeskRequest
-from raftbook.serving.forwarding.upstream import Outcome, Upstream
-from raftbook.serving.forwarding.channel import ForwardingVisit
-from raftbook.serving.server.formats.problems import unexpected
 from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder
 from raftbook.vocabulary.records import KeyRecord

@@ -719,3 +719,9 @@ def fine_units(mantissa: int, decimals: int) -> int:
     A notional may have more decimals, but those are zeros, so nothing is lost.
     """
     return mantissa * POWERS_OF_TEN[MAX_DECIMALS] // POWERS_OF_TEN[decimals]
+
+
+def account_of_fix_sender(sender: str) -> str | None:
+    """Returns the account in a SenderCompID, or None unless it is ACCOUNT or ACCOUNT@NAME."""
+    parts = sender.split("@", 1)
+    return parts[0] if all(map(IDENTIFIER_PATTERN.fullmatch, parts)) else None

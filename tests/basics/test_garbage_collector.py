@@ -16,9 +16,9 @@ from raftbook.basics.garbage_collector import (
     tune_garbage_collector,
     without_looks,
 )
+from raftbook.extras.bench.kit.load import client_frame
 from raftbook.serving.process.node_app import server_of
 from raftbook.serving.process.running import new_event_loop
-from raftbook.extras.bench.kit.load import client_frame
 from tests.support.server import free_listener
 from tests.support.single_node import single_node
 

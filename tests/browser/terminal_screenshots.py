@@ -15,10 +15,10 @@ from pathlib import Path
 from playwright.async_api import async_playwright
 from rich.console import Console
 
+from cli.display.live_book import LiveLadder, live_ladder, node_names
 from cli.extras.demo import command
 from cli.extras.demo import view as demo_view
 from cli.extras.demo.scenario import Plan, run_scenario
-from cli.display.live_book import LiveLadder, live_ladder, node_names
 from cli.extras.top.app import TopApp
 from cli.extras.top.source import Source
 from raftbook.client import RaftbookClient

@@ -6,10 +6,10 @@ import pytest
 from playwright.async_api import expect
 
 from raftbook.client import RaftbookClient
-from raftbook.security.signing import format_key
 from raftbook.extras.classroom.keys import creation_of, keys_of
 from raftbook.extras.classroom.pseudonyms import pseudonym_of
 from raftbook.extras.classroom.roster import read_roster
+from raftbook.security.signing import format_key
 from tests.browser.conftest import PATIENCE_MS
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_venue import deposit, enter, open_with_key, press

@@ -28,9 +28,6 @@ from cli.extras import bench_report as report
 from raftbook.basics.child_processes import spawning
 from raftbook.engine import Exchange, NewOrder, ReplaceOrder, TimeInForce, Trade
 from raftbook.errors import BusyError
-from raftbook.formats.json import dumps, report_to_json
-from raftbook.serving.server.formats.problems import problem_json
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.extras.bench import (
     age,
     binance,
@@ -51,7 +48,17 @@ from raftbook.extras.bench.attacks import Ground, one_order_takes_one_level
 from raftbook.extras.bench.engine import BareBook, bare_command
 from raftbook.extras.bench.kit import processes
 from raftbook.extras.bench.kit.load import PREFIX, Generator, Load, Result, WebSocket, _requests
-from raftbook.extras.bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, medians, over_rounds, percentile
+from raftbook.extras.bench.kit.measurement import (
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    medians,
+    over_rounds,
+    percentile,
+)
+from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.formats.json import dumps, report_to_json
+from raftbook.serving.server.formats.problems import problem_json
 from tests.support.postgres import NEEDS_POSTGRES, postgres
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.waiting import until

@@ -9,8 +9,8 @@ import shlex
 import pytest
 from typer.testing import CliRunner
 
-from cli.extras.demo.command import next_command
 from cli.common.first_guesses import GUESSES
+from cli.extras.demo.command import next_command
 from cli.main import app
 from tests.cli.served_node import served_node
 

@@ -15,8 +15,8 @@ import pytest
 from cli.commands.log import ENTRY_HEADER, entry_line
 from cli.display.render import event_line
 from raftbook.cluster.offline import Audit, StoredNode, entry_to_json, events_to_json
-from raftbook.formats.json import book_to_json
 from raftbook.extras.local_cluster.log_check import with_commands
+from raftbook.formats.json import book_to_json
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddAsset, Deposit, RaiseLevel, Tick
 from raftbook.vocabulary.stamps import Stamp, Stamped

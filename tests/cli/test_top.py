@@ -9,9 +9,9 @@ from textual.widgets import DataTable, Static
 from typer.testing import CliRunner
 
 from cli.display.rate import Rate
-from cli.main import app
 from cli.extras.top.app import MARKET_COLUMNS, BookScreen, HelpScreen, TopApp, fitting, rate_text
 from cli.extras.top.source import Source, disagreeing
+from cli.main import app
 from raftbook.client import RaftbookClient
 from raftbook.serving.process.node_app import NodeApp
 from tests.cli.served_node import served_node

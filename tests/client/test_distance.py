@@ -12,8 +12,8 @@ from raftbook.client import RaftbookClient
 from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
 from raftbook.errors import ProblemError
 from raftbook.formats.json import command_from_fields
-from raftbook.serving.service.batcher import PART
 from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.service.batcher import PART
 from raftbook.vocabulary.commands import Tick
 from tests.client.commands import new, numbered
 from tests.support.memory_node import MemoryNode, make_config

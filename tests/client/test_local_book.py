@@ -8,11 +8,11 @@ import pytest
 
 from raftbook.client import Level, LocalBook
 from raftbook.errors import SequenceGapError
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.formats.json import command_from_fields
 from raftbook.formats.json.market import book_update_to_json, level3_update_to_json
 from raftbook.records.feed import Feed, MarketChannel
 from raftbook.state_machine import StateMachine
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import SetStatus
 from raftbook.vocabulary.types import TradingStatus

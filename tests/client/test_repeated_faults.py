@@ -11,8 +11,8 @@ from unittest.mock import patch
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.serving.service.feeds import staleness
 from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.service.feeds import staleness
 from tests.client.commands import new
 from tests.client.two_nodes import NodeView
 from tests.support.keyed_venue import ACME

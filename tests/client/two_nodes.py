@@ -8,8 +8,8 @@ from __future__ import annotations
 from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftbook.serving.process.node_app import NodeApp
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
 from tests.support.virtual_loop import Listener, virtual_loop

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 INSTALL_TIMEOUT_S: Final = 1800.0
 _INSTALLED: Final = (
-    *("raftbook", "raftbook_bench", "cli", "cluster_configs", "deploy"),
+    *("raftbook", "cli", "cluster_configs", "deploy"),
     *("pyproject.toml", "hatch_build.py", "requirements.lock", "README.md", "LICENSE", "CHANGELOG.md"),
 )
 
@@ -43,7 +43,7 @@ def this_checkout() -> bytes:
 
 
 def last_release() -> bytes:
-    return _git("archive", LAST_RELEASE, *_INSTALLED)
+    return _git("archive", LAST_RELEASE)
 
 
 def unpack(machine: Machine, source: bytes) -> None:

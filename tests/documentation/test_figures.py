@@ -11,8 +11,8 @@ from importlib.machinery import EXTENSION_SUFFIXES
 import pytest
 
 import hatch_build
-from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.extras.bench.kit.measurement import BenchmarkFailedError, Measurement
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tools.figures import measuring
 from tools.figures.__main__ import main
 from tools.figures.pages import BLOCK, PAGES, RESULTS, TABLES, compared, filled

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from raftbook.engine import Entry, EventKind, Exchange, OrderEvent, OrderType, Rejection, Run, Trade, TradeBroken
-from raftbook.tape.records import decode_books, decode_tape, encode_books
 from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
 from raftbook.extras.simulator.world.replay import followed
+from raftbook.tape.records import decode_books, decode_tape, encode_books
 from raftbook.vocabulary import decode_entry, encode_entry, encode_events, split_entry
 from raftbook.vocabulary.commands import DivisibleEntry
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_KEYS, WORK_LEVEL

@@ -32,9 +32,9 @@ from raftbook.engine import (
     TradingStatus,
     Uncross,
 )
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_PERCENT
 from raftbook.extras.bench.attacks import FLAT, GROWING, INSTRUMENT, Attack, Ground
 from raftbook.extras.bench.kit.measurement import SYMBOL
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_PERCENT
 from tests.support.effort import tries
 
 COUNTED_FOLDERS = tuple(str(Path(package.__file__).parent) for package in (raftbook.engine, sortedcontainers))

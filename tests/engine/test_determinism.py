@@ -26,8 +26,8 @@ from raftbook.engine import (
     TimeInForce,
     Uncross,
 )
-from raftbook.state_machine import StateMachine
 from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_command, decode_entry, encode_entry, split_entry
 from raftbook.vocabulary.command_bytes import decode_logged, encode_logged
 from raftbook.vocabulary.commands import DivisibleEntry

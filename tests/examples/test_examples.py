@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from raftbook.sandbox import Sandbox
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
+from raftbook.sandbox import Sandbox
 from tests.extras.binance.clients.environments import CLIENTS, EXAMPLES, GENERATOR, PYTHON, Client
 from tests.extras.binance.clients.isolation import environment_of_client
 from tests.support.documented_commands import steps_of

@@ -11,12 +11,12 @@ from typer.testing import CliRunner
 
 from cli.main import app
 from raftbook.errors import InvalidCommandError, RaftbookError
-from raftbook.formats.json import KeptConditions
+from raftbook.extras.classroom.roster import read_roster
 from raftbook.extras.files.orders import OrderFileReader, order_columns
 from raftbook.extras.files.orders.lines import Line, id_of_line
 from raftbook.extras.files.orders.streams import command_of
 from raftbook.extras.files.prices import read_recording
-from raftbook.extras.classroom.roster import read_roster
+from raftbook.formats.json import KeptConditions
 from tests.extras.files.orders.made_workbooks import workbook
 
 SELL = {"op": "new", "symbol": "ACME", "side": "sell", "quantity": "300", "price": "60"}

@@ -29,17 +29,17 @@ from raftbook.errors import (
     PriceFileError,
     SnapshotError,
 )
-from raftbook.formats.binary.requests import encode_request, messages_of, read_requests
-from raftbook.extras.fix.codec.codec import FieldError, GarbledError, Reader, TooLongError, framed_bytes
-from raftbook.extras.fix.codec.orders import ORDER_KINDS, RefusedError, translated
-from raftbook.formats.json import command_from_json, command_to_json, dumps
-from raftbook.formats.json.decimals import Decimals
 from raftbook.extras.files.orders import OrderFileReader, with_decided_numbers
 from raftbook.extras.files.prices import read_recording
+from raftbook.extras.fix.codec.codec import FieldError, GarbledError, Reader, TooLongError, framed_bytes
+from raftbook.extras.fix.codec.orders import ORDER_KINDS, RefusedError, translated
+from raftbook.extras.simulator.world.disk import SimulatedDisk
+from raftbook.formats.binary.requests import encode_request, messages_of, read_requests
+from raftbook.formats.json import command_from_json, command_to_json, dumps
+from raftbook.formats.json.decimals import Decimals
 from raftbook.notary.checkpoints import Checkpoint, checkpoint_text
 from raftbook.notary.receipts import balance_text, check_receipt
 from raftbook.notary.voters import Voters
-from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import NONE
 from tests.cluster.replication.storage.test_snapshot_store import with_header

@@ -11,8 +11,8 @@ from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.cluster.replication.network.messages import WallClock
-from raftbook.serving.service import keys
 from raftbook.extras.fix import connection
+from raftbook.serving.service import keys
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader
 from tests.support.fix_text import stamp, wire

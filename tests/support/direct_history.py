@@ -8,10 +8,10 @@ import tempfile
 import weakref
 from pathlib import Path
 
+from raftbook.extras.sandbox.memory.history import MemoryHistory, answer_of
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
-from raftbook.extras.sandbox.memory.history import MemoryHistory, answer_of
 
 
 def answered(store: Store, question):

@@ -28,10 +28,10 @@ import msgspec
 from raftbook.basics import child_processes
 from raftbook.cluster.config import member_settings
 from raftbook.cluster.node import history_client as history_keeper
-from raftbook.records.history.worker import process as history_process
-from raftbook.serving.process import node as node_process
 from raftbook.extras.local_cluster import peer_routes
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
+from raftbook.records.history.worker import process as history_process
+from raftbook.serving.process import node as node_process
 
 EVERY_LOG_IS_LARGE = "TEST_EVERY_LOG_IS_LARGE"
 """A node with this variable leaves a snapshot when it stops, however short its log and slow the machine are."""

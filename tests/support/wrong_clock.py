@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.security.signing import format_key
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER, LocalCluster
+from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, key_of
 from tests.support.keyed_venue import KEYS

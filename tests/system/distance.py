@@ -19,9 +19,9 @@ from statistics import median
 from typing import NamedTuple
 
 from raftbook.client import RaftbookClient
+from raftbook.extras.bench.kit.measurement import milliseconds
 from raftbook.extras.local_cluster.local_cluster import run_until_ended
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
-from raftbook.extras.bench.kit.measurement import milliseconds
 from tests.system.system_cluster import DEADLINE_S, SystemCluster
 
 ROUND_TRIPS_MS = (1, 40, 150)

@@ -10,8 +10,8 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.cluster.offline import StoredNode
-from raftbook.state_machine import StateMachine
 from raftbook.extras.local_cluster.log_check import check_logs, read_log, with_commands
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import Side

@@ -16,8 +16,8 @@ from cli.display.errors import WrongUsageError
 from cli.extras.follow.drivers import Postgres
 from raftbook.client import connect
 from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError
-from raftbook.serving.api.http import history
 from raftbook.extras.local_cluster.local_cluster import ACME
+from raftbook.serving.api.http import history
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
 from tests.cli import test_follow as in_process

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from raftbook.basics.file_names import HISTORY_NAME
-from raftbook.records.history.store import Store
-from raftbook.extras.sandbox.handle import Sandbox
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
+from raftbook.extras.sandbox.handle import Sandbox
+from raftbook.records.history.store import Store
 from tests.system.raftbook_command import command_of, environment
 
 pytestmark = pytest.mark.system

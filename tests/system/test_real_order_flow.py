@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raftbook.formats.json import command_to_json, dumps, report_to_json
 from raftbook.extras.local_cluster.log_check import OF_OPERATORS
+from raftbook.formats.json import command_to_json, dumps, report_to_json
 from raftbook.vocabulary.commands import AddInstrument, Tick
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import Number

@@ -12,10 +12,10 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import FormerVotersError
+from raftbook.extras.local_cluster.local_cluster import funded_market
 from raftbook.notary.notes import Note
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
-from raftbook.extras.local_cluster.local_cluster import funded_market
 from tests.system.raftbook_command import raftbook
 from tests.system.system_cluster import DEADLINE_S
 

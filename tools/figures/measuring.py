@@ -19,9 +19,9 @@ from typing import Any, Final
 
 import hatch_build
 from raftbook.basics.garbage_collector import tune_garbage_collector
-from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER, run_until_ended
 from raftbook.extras.bench import age, cluster, engine, fix, following, history, neighbours, participants, recovery
 from raftbook.extras.bench.kit.measurement import Bench, Measurement, describe_machine, medians
+from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER, run_until_ended
 from tests.support.postgres import INITDB, postgres
 from tests.system import distance
 from tools.figures.pages import RESULTS, Results

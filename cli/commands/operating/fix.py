@@ -15,7 +15,7 @@ from cli.display.errors import WrongUsageError, tell
 from cli.display.output import OutputFormat, print_json, print_result
 from cli.display.tables import Cell, Column, FittingTable, Json, utc_time
 from raftbook.errors import InvalidKeyError
-from raftbook.vocabulary.types import IDENTIFIER_PATTERN
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN, account_of_fix_sender
 
 app = typer.Typer(help="Work with FIX sessions.", no_args_is_help=True)
 
@@ -59,9 +59,7 @@ def password(
 
 
 def _check_names(sender: str, target: str) -> None:
-    from raftbook.extras.fix.protocol.logon import account_of
-
-    if account_of(sender) is None:
+    if account_of_fix_sender(sender) is None:
         raise WrongUsageError("SENDER must be ACCOUNT or ACCOUNT@NAME, each with 1 to 36 of A-Z a-z 0-9 . _ : -")
     if IDENTIFIER_PATTERN.fullmatch(target) is None:
         raise WrongUsageError("TARGET must be a TargetCompID, such as RAFTBOOK or RAFTBOOK-DC")

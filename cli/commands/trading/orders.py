@@ -113,7 +113,7 @@ def submit(
         _check_options_with_file(context)
         given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful)
         if dry_run:
-            from cli.common.dry_run import dry_run_file
+            from cli.extras.files.dry_run import dry_run_file
 
             dry_run_file(file, given, access=access, output=output)
         else:

@@ -10,10 +10,17 @@ from typing import Final
 from cli.common.access import DEFAULT_URL
 from cli.display.output import OutputFormat, print_json, wants_table
 from raftbook.errors import RaftbookError
-from raftbook.extras.sandbox.director import running
-from raftbook.extras.sandbox.market.markets import Markets, assets_for, deposits_for, pairs_of, usual_instruments, values_of
-from raftbook.extras.sandbox.options import Options
 from raftbook.extras.local_cluster.local_cluster import are_free, funded_market
+from raftbook.extras.sandbox.director import running
+from raftbook.extras.sandbox.market.markets import (
+    Markets,
+    assets_for,
+    deposits_for,
+    pairs_of,
+    usual_instruments,
+    values_of,
+)
+from raftbook.extras.sandbox.options import Options
 
 USUAL_PORTS: Final = (8101, 8102, 8103)
 """Preferred if they are free, since the other commands connect to these ports by default."""

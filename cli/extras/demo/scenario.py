@@ -16,11 +16,10 @@ from typing import Any, Final, NamedTuple
 
 import httpx2
 
-from cli.extras.demo.partition import ACCOUNTS, Partition, cut_and_heal
 from cli.display.errors import tell
+from cli.extras.demo.partition import ACCOUNTS, Partition, cut_and_heal
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import TRIAL_HISTORY, LimitsConfig
-from raftbook.notary.receipts import check_receipt
 from raftbook.extras.local_cluster import peer_routes
 from raftbook.extras.local_cluster.interfaces import HttpDoor, InstanceDoor
 from raftbook.extras.local_cluster.ledger import Ledger
@@ -30,6 +29,7 @@ from raftbook.extras.local_cluster.peer_network import PeerNetwork
 from raftbook.extras.local_cluster.recorded_flow import read_commands
 from raftbook.extras.local_cluster.traders import Trader
 from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.notary.receipts import check_receipt
 from raftbook.vocabulary.commands import AddInstrument, Command, NewOrder
 from raftbook.vocabulary.types import Number
 

@@ -54,9 +54,9 @@ def match(
     from cli.display.errors import ExitCode, WrongUsageError, tell
     from cli.extras.files.matcher import Matcher
     from raftbook.errors import InvalidCommandError
-    from raftbook.formats.json import dumps
     from raftbook.extras.files.orders import OrderFileReader
     from raftbook.extras.files.orders.streams import read_batches
+    from raftbook.formats.json import dumps
 
     stream = cast("BufferedReader", file or sys.stdin.buffer)
     matcher = Matcher(instrument or ())

@@ -9,13 +9,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import msgspec
 
+from cli.common.local_engine import ORIGIN, book_of, execute
 from raftbook.basics.near_names import nearest
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.orders import Line
+from raftbook.extras.files.orders.lines import id_of_line, with_checked_assets
 from raftbook.formats.json import (
     Json,
     admitted,
-    book_to_json,
     command_from_json,
     dumps,
     event_to_json,
@@ -25,10 +27,8 @@ from raftbook.formats.json import (
 )
 from raftbook.formats.json.decimals import ExchangeDecimals
 from raftbook.formats.json.typed.iso_times import parse_time
-from raftbook.extras.files.orders import Line
-from raftbook.extras.files.orders.lines import id_of_line, with_checked_assets
 from raftbook.time_zones import with_offsets
-from raftbook.vocabulary.commands import AddInstrument, Command, Entry, Run
+from raftbook.vocabulary.commands import AddInstrument, Command
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
 
 if TYPE_CHECKING:
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
 
 Value = TypeVar("Value")
 
-ORIGIN: Final = "local"
 _SYMBOLS_NAMED: Final = 3
 _SYMBOL: Final = msgspec.json.Decoder(str)
 _NAME: Final = msgspec.json.Decoder(str | None)
@@ -45,12 +44,6 @@ _READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol")
 _NULL: Final = msgspec.Raw(b"null")
 _TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
 _DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_INTEGER)] | None)
-
-
-def execute(exchange: Exchange, *commands: Command, timestamp: int = 0) -> list[Execution]:
-    """Executes the commands as the next log entry. The result may also list other executions, such as expiries."""
-    run = Run(ORIGIN, exchange.watermarks.get(ORIGIN, 0) + 1, commands)
-    return exchange.apply(exchange.log_index + 1, Entry(timestamp, (run,)))
 
 
 class Matcher:
@@ -162,13 +155,6 @@ def _timestamp(raw: msgspec.Raw) -> int:
             raw = msgspec.Raw(b"%d" % parse_time(text))
     expected = 'whole nanoseconds since the epoch, or a time such as "2027-03-25T08:00:00Z"'
     return _read("timestamp", _TIMESTAMP, raw, expected) or 0
-
-
-def book_of(exchange: Exchange, log_index: int, symbol: str, depth: int | None) -> Json:
-    instrument, status = exchange.instruments[symbol], exchange.books[symbol].status
-    return book_to_json(
-        symbol, log_index, *exchange.depth(symbol, depth), instrument, status, exchange.indication(symbol)
-    )
 
 
 def _read(field: str, decoder: msgspec.json.Decoder[Value], raw: msgspec.Raw, expected: str) -> Value:

@@ -26,9 +26,9 @@ from raftbook.basics.systems import socket_pair
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.lookups import Items, Query
 from raftbook.records.history.money.terms import look_up_terms
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.lookups import Items, Query
 from raftbook.records.history.worker.confirmation import witnesses_in
 from raftbook.records.history.worker.messages import (
     AgreedTime,

@@ -12,9 +12,9 @@ from typing import Final
 import httpx2
 
 from raftbook.engine import AddAsset, Deposit, Number
-from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from raftbook.extras.bench.kit.measurement import Bench, BenchmarkFailedError, Measurement, milliseconds
 from raftbook.extras.bench.kit.processes import cpu_seconds, history_cpu_seconds, memory_bytes, nodes_of, until_at_rest
+from raftbook.extras.local_cluster.local_cluster import LocalCluster
 
 PRODUCTS_A_DAY: Final = 96
 _MONTH: Final = 30

@@ -43,7 +43,15 @@ from raftbook.engine import (
     Uncross,
 )
 from raftbook.extras.bench.engine import Entries, Meter, entry_bytes
-from raftbook.extras.bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, cancel, limit, market
+from raftbook.extras.bench.kit.measurement import (
+    SYMBOL,
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    cancel,
+    limit,
+    market,
+)
 
 FEW: Final = 100
 """The number of timed commands in a flat attack, whose cost must not depend on the book's size."""

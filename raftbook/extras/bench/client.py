@@ -11,10 +11,10 @@ from typing import Final
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import as_document
 from raftbook.client.session import DEFAULT_WAIT_S, MAX_OUTSTANDING
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.extras.bench.kit.load import PREFIX
 from raftbook.extras.bench.kit.measurement import SEED, Bench, Measurement
 from raftbook.extras.bench.kit.processes import leader_of, three_nodes
+from raftbook.extras.simulator.workload import OrderFlow
 
 Orders = Sequence[Mapping[str, object]]
 

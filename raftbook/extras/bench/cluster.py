@@ -19,9 +19,6 @@ from raftbook.basics.file_names import HISTORY_FOLDER
 from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import ConfigError
-from raftbook.extras.local_cluster.local_cluster import LocalCluster
-from raftbook.extras.simulator.workload import OrderFlow
-from raftbook.vocabulary import encode_command
 from raftbook.extras.bench.kit.load import Load, Result, run_load, run_round
 from raftbook.extras.bench.kit.measurement import (
     SEED,
@@ -48,6 +45,9 @@ from raftbook.extras.bench.kit.processes import (
     until_at_rest,
 )
 from raftbook.extras.bench.kit.stock_node import run_node
+from raftbook.extras.local_cluster.local_cluster import LocalCluster
+from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.vocabulary import encode_command
 
 PLACES: Final = ("the leader", "a follower", "all nodes", "observers")
 VOTERS: Final = 3

@@ -30,11 +30,6 @@ from raftbook.engine import (
     Side,
     TimeInForce,
 )
-from raftbook.state_machine import StateMachine
-from raftbook.extras.local_cluster.recorded_flow import read_commands
-from raftbook.extras.simulator.workload import OrderFlow
-from raftbook.vocabulary import RawRun, encode_entry
-from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.extras.bench.kit.measurement import (
     BATCH,
     SEED,
@@ -46,6 +41,11 @@ from raftbook.extras.bench.kit.measurement import (
     market,
     resting_orders,
 )
+from raftbook.extras.local_cluster.recorded_flow import read_commands
+from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary import RawRun, encode_entry
+from raftbook.vocabulary.command_bytes import encode_logged
 
 CHUNK: Final = 100 * BATCH
 """The number of commands generated at a time. It is small, so that the book stays in the processor's caches."""

@@ -18,7 +18,6 @@ from typing import Any, Final
 
 from raftbook.basics.child_processes import module_command
 from raftbook.client import RaftbookClient
-from raftbook.vocabulary.types import Side
 from raftbook.extras.bench.kit.load import Load, accounts_of, run_load, usage_of
 from raftbook.extras.bench.kit.measurement import (
     SYMBOL,
@@ -39,6 +38,7 @@ from raftbook.extras.bench.kit.processes import (
     spot_market,
     started,
 )
+from raftbook.vocabulary.types import Side
 
 STEPS: Final = ("a follower copies trades", "a follower under 1,000 orders/s", "the highest rate with a follower")
 SHARE: Final = 10

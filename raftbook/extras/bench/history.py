@@ -9,6 +9,7 @@ from contextlib import closing
 from random import Random
 from typing import Final
 
+from raftbook.extras.bench.kit.measurement import Bench, Measurement, percentiles
 from raftbook.records.history.items import ACCEPTED
 from raftbook.records.history.lookups import Find, FindCandles, FindDays, FindEnds, Query
 from raftbook.records.history.search.answering import answer
@@ -16,7 +17,6 @@ from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, OrderStatus, TransferType
-from raftbook.extras.bench.kit.measurement import Bench, Measurement, percentiles
 
 ACCOUNTS: Final = [f"account-{number}" for number in range(1_000)]
 SYMBOLS: Final = [f"COIN{number}" for number in range(20)]

@@ -11,12 +11,12 @@ from typing import Final
 from structlog.testing import capture_logs
 
 from raftbook.client import RaftbookClient
-from raftbook.instance.auditor import Auditor
-from raftbook.instance.folder import InstanceFolder
-from raftbook.serving.process.running import raise_descriptor_limit
 from raftbook.extras.bench.kit.load import Load, run_load
 from raftbook.extras.bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, milliseconds
 from raftbook.extras.bench.kit.processes import DEADLINE_S, memory_bytes, nodes_of, three_nodes
+from raftbook.instance.auditor import Auditor
+from raftbook.instance.folder import InstanceFolder
+from raftbook.serving.process.running import raise_descriptor_limit
 
 HIGHEST: Final = Load("websocket", 6, 6, 1_000, is_binary=True)
 STEADY: Final = Load("websocket", rate=300)

@@ -14,8 +14,6 @@ from typing import Final
 
 from raftbook.basics.garbage_collector import LOOK_INTERVAL_S, RegularLooks, tune_garbage_collector
 from raftbook.engine import Command, EventKind, NewOrder, OrderStatus, Side
-from raftbook.state_machine import StateMachine
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.extras.bench.engine import INSTRUMENT, Engine, Entries, Meter, entry_bytes
 from raftbook.extras.bench.kit.measurement import (
     BATCH,
@@ -32,6 +30,8 @@ from raftbook.extras.bench.kit.measurement import (
     resting_orders,
 )
 from raftbook.extras.bench.kit.processes import in_process
+from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.state_machine import StateMachine
 
 OPERATIONS: Final = 1_000
 """The number of timed operations of each kind, at each size of the book."""

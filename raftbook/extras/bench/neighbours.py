@@ -11,6 +11,28 @@ from itertools import count, cycle, islice
 from typing import Any, Final
 
 from raftbook.client.arguments import as_document
+from raftbook.extras.bench.kit.large_requests import (
+    ask,
+    ask_binance,
+    ask_fix,
+    connected,
+    fill_quickly,
+    http_answer,
+    listening,
+    subscribe,
+)
+from raftbook.extras.bench.kit.load import http_request
+from raftbook.extras.bench.kit.measurement import (
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    cancel,
+    limit,
+    market,
+    milliseconds,
+    over_rounds,
+)
+from raftbook.extras.bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, one_node, spot_market
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from raftbook.vocabulary.commands import (
     AddAsset,
@@ -34,28 +56,6 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
 )
-from raftbook.extras.bench.kit.large_requests import (
-    ask,
-    ask_binance,
-    ask_fix,
-    connected,
-    fill_quickly,
-    http_answer,
-    listening,
-    subscribe,
-)
-from raftbook.extras.bench.kit.load import http_request
-from raftbook.extras.bench.kit.measurement import (
-    Bench,
-    BenchmarkFailedError,
-    Measurement,
-    cancel,
-    limit,
-    market,
-    milliseconds,
-    over_rounds,
-)
-from raftbook.extras.bench.kit.processes import DEADLINE_S, Node, cpu_seconds, fill, nodes_of, one_node, spot_market
 
 BATCH: Final = 10_000
 """The most commands that a request may have."""

@@ -17,10 +17,17 @@ from raftbook.client.documents import Report
 from raftbook.client.feed import Feed
 from raftbook.client.local_book import LiveBook
 from raftbook.client.session import Session
-from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from raftbook.extras.bench.instances import measure_costs
-from raftbook.extras.bench.kit.measurement import SYMBOL, Bench, BenchmarkFailedError, Measurement, over_rounds, percentiles
+from raftbook.extras.bench.kit.measurement import (
+    SYMBOL,
+    Bench,
+    BenchmarkFailedError,
+    Measurement,
+    over_rounds,
+    percentiles,
+)
 from raftbook.extras.bench.kit.processes import DEADLINE_S, nodes_of, spot_market, until_at_rest
+from raftbook.extras.local_cluster.local_cluster import LocalCluster
 
 STEPS: Final = ("sessions", "sessions with books", "until all books show an order")
 BETWEEN_INSTANCES: Final = "until another instance shows an order"

@@ -17,11 +17,6 @@ from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.client import RaftbookClient
 from raftbook.cluster.offline import StoredNode
 from raftbook.engine import Command
-from raftbook.extras.local_cluster.interfaces import HttpDoor
-from raftbook.extras.local_cluster.ledger import Ledger
-from raftbook.extras.local_cluster.local_cluster import LocalCluster
-from raftbook.extras.local_cluster.log_check import check_logs, read_log
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.extras.bench.kit.measurement import (
     SEED,
     SYMBOL,
@@ -33,6 +28,11 @@ from raftbook.extras.bench.kit.measurement import (
     resting_orders,
 )
 from raftbook.extras.bench.kit.processes import DEADLINE_S, cpu_seconds, fill, leader_of, memory_bytes, three_nodes
+from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.ledger import Ledger
+from raftbook.extras.local_cluster.local_cluster import LocalCluster
+from raftbook.extras.local_cluster.log_check import check_logs, read_log
+from raftbook.extras.simulator.workload import OrderFlow
 
 CLIENTS: Final = 6
 BATCH: Final = 10

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftbook.extras.local_cluster.local_cluster import run_until_ended
 from raftbook.extras.bench import fix, following, neighbours
 from raftbook.extras.bench.age import ages, measure_age
 from raftbook.extras.bench.attacks import FLAT, GROWING, measure_attacks
@@ -20,6 +19,7 @@ from raftbook.extras.bench.large_books import PAUSE_STEPS, SHAPES, book_sizes, m
 from raftbook.extras.bench.participants import measure_participants
 from raftbook.extras.bench.recovery import STEPS, measure_recovery
 from raftbook.extras.bench.shards import WAYS, measure_shards
+from raftbook.extras.local_cluster.local_cluster import run_until_ended
 
 
 def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scenario]) -> int:

@@ -13,6 +13,11 @@ from typing import Final, NamedTuple, NoReturn
 
 import msgspec
 
+from raftbook.extras.binance.common import shapes
+from raftbook.extras.binance.common.calls import is_listed
+from raftbook.extras.binance.common.keys import id_of_cancel
+from raftbook.extras.binance.common.list_shapes import list_event
+from raftbook.extras.binance.common.shapes import MILLISECOND_NS, notional
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import number_text
 from raftbook.queries.accounts import balances_of
@@ -21,15 +26,10 @@ from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.records.feed import Feed, Message
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.history.items import PreventedMatch, prevented_matches
+from raftbook.serving.server.formats.slices import Packed, Slices
 from raftbook.serving.service.list_pasts import best_known_lists
 from raftbook.serving.service.order_pasts import KnownOrder, best_known_parts
 from raftbook.serving.service.reads import Reads
-from raftbook.extras.binance.common import shapes
-from raftbook.extras.binance.common.calls import is_listed
-from raftbook.extras.binance.common.keys import id_of_cancel
-from raftbook.extras.binance.common.list_shapes import list_event
-from raftbook.extras.binance.common.shapes import MILLISECOND_NS, notional
-from raftbook.serving.server.formats.slices import Packed, Slices
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import (
     AccountEvent,

@@ -9,7 +9,6 @@ from typing import Final
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from raftbook.serving.service.on_node import NodeDesk
 from raftbook.extras.binance import streams, ws_api
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.calls import Request
@@ -19,6 +18,7 @@ from raftbook.extras.binance.http_api import HttpApi, refusal
 from raftbook.extras.binance.websocket import options_of
 from raftbook.serving.server.conversation import Upgrade, is_handshake
 from raftbook.serving.server.entrance import Door
+from raftbook.serving.service.on_node import NodeDesk
 
 PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
 

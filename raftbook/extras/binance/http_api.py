@@ -17,18 +17,18 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-from raftbook.formats.json import dumps
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.calls import Request
 from raftbook.extras.binance.common.errors import NO_SBE, REPEATED, UNSUPPORTED, BinanceError, fault_of
 from raftbook.extras.binance.common.time_unit import in_microseconds, wants_microseconds
 from raftbook.extras.binance.handlers.requests import REQUESTS
-from raftbook.serving.service.http_callers import caller_of, keep_caller
+from raftbook.formats.json import dumps
 from raftbook.serving.server.formats.bodies import has_body, read_body
 from raftbook.serving.server.formats.headers import header_of, list_header_of
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import STALE_HEADER
 from raftbook.serving.server.formats.responses import response_of, streamed_response
+from raftbook.serving.service.http_callers import caller_of, keep_caller
 from raftbook.vocabulary.types import Role
 
 _KEY: Final = b"x-mbx-apikey"

@@ -10,6 +10,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Final
 
+from raftbook.extras.binance.common.market_shapes import (
+    aggregate_to_json,
+    trade_to_json,
+)
+from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.formats.json import Json
 from raftbook.formats.json.views import levels_to_json
 from raftbook.market_data.aggregates import aggregates_of
@@ -19,11 +24,6 @@ from raftbook.records.feed import Feed
 from raftbook.records.feed.channels import Snapshot
 from raftbook.records.feed.symbol_feed import FeedUpdate
 from raftbook.serving.service.reads import Reads
-from raftbook.extras.binance.common.market_shapes import (
-    aggregate_to_json,
-    trade_to_json,
-)
-from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import Side

@@ -14,11 +14,6 @@ from msgspec import Raw, ValidationError
 from starlette.types import Scope
 
 from raftbook.errors import NotReadyError
-from raftbook.formats.json import Json
-from raftbook.market_data.candles import ALL_INTERVALS
-from raftbook.queries.venue import instruments_of
-from raftbook.serving.service.exchange_service import SubscriptionOptions
-from raftbook.serving.service.reads import Reads
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.calls import is_listed
 from raftbook.extras.binance.common.errors import BinanceError, Fault, fault_of
@@ -37,9 +32,14 @@ from raftbook.extras.binance.market_streams import (
 )
 from raftbook.extras.binance.timed_streams import SUMMARIES, AllSummaries, Klines, Summaries, Timed, refresh
 from raftbook.extras.binance.websocket import Message, MessageId, MessageSession, Options
+from raftbook.formats.json import Json
+from raftbook.market_data.candles import ALL_INTERVALS
+from raftbook.queries.venue import instruments_of
 from raftbook.serving.server.conversation import POLICY_VIOLATION, TRY_AGAIN_LATER, Socket
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import unexpected
+from raftbook.serving.service.exchange_service import SubscriptionOptions
+from raftbook.serving.service.reads import Reads
 
 _RAW: Final = "/ws/"
 _COMBINED: Final = "/stream/"

@@ -7,6 +7,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from raftbook.extras.binance.common.market_shapes import kline_of
+from raftbook.extras.binance.common.shapes import MILLISECOND_NS
+from raftbook.extras.binance.handlers.klines import Chart, every_candle
+from raftbook.extras.binance.handlers.market import Write, live_pairs, reference_of
+from raftbook.extras.binance.handlers.tickers import LastDay, Rolling, Source, averages, read_window
+from raftbook.extras.binance.market_streams import NOTHING, Stream
 from raftbook.formats.json import Json
 from raftbook.market_data.candles import Candle, joined
 from raftbook.market_data.minutes import candle_of
@@ -16,12 +22,6 @@ from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
 from raftbook.serving.service.on_node import NodeDesk
 from raftbook.serving.service.reads import Reads
-from raftbook.extras.binance.common.market_shapes import kline_of
-from raftbook.extras.binance.common.shapes import MILLISECOND_NS
-from raftbook.extras.binance.handlers.klines import Chart, every_candle
-from raftbook.extras.binance.handlers.market import Write, live_pairs, reference_of
-from raftbook.extras.binance.handlers.tickers import LastDay, Rolling, Source, averages, read_window
-from raftbook.extras.binance.market_streams import NOTHING, Stream
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument

@@ -12,20 +12,20 @@ import msgspec
 from msgspec import Meta, Raw, Struct
 from starlette.types import Scope
 
-from raftbook.formats.json import Json
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import Client, Place, SubscriptionOptions
-from raftbook.serving.service.feeds.delivery import MessageChannel
-from raftbook.serving.service.on_node import NodeVisit
-from raftbook.serving.service.request import DeskRequest
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.decimals import decimals_in, with_decimals
 from raftbook.extras.binance.common.errors import MALFORMED, NO_SBE, REPEATED, BinanceError
 from raftbook.extras.binance.common.time_unit import in_microseconds, wants_microseconds
 from raftbook.extras.binance.converted_channel import converted
-from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.session import Session
+from raftbook.formats.json import Json
 from raftbook.serving.server.conversation import Socket
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.exchange_service import Client, Place, SubscriptionOptions
+from raftbook.serving.service.feeds.delivery import MessageChannel
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeVisit
+from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.session import Session
 
 MessageId = Annotated[str, Meta(max_length=64)] | int | None
 

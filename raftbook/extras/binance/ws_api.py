@@ -14,12 +14,6 @@ from weakref import WeakSet
 from starlette.types import Scope
 
 from raftbook.errors import ProblemError
-from raftbook.formats.json import Json
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import SubscriptionOptions
-from raftbook.serving.service.feeds.outlet import FELL_BEHIND
-from raftbook.serving.service.batcher import awaited
-from raftbook.serving.service.request import DeskRequest
 from raftbook.extras.binance.account_events import AccountEvents
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.calls import NUMBER, TIMEOUT_S, Signer
@@ -44,8 +38,14 @@ from raftbook.extras.binance.ws_requests import (
     shows_limits_in,
     texts_of,
 )
+from raftbook.formats.json import Json
 from raftbook.serving.server.conversation import Socket
 from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.service.batcher import awaited
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.exchange_service import SubscriptionOptions
+from raftbook.serving.service.feeds.outlet import FELL_BEHIND
+from raftbook.serving.service.request import DeskRequest
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import Role

@@ -17,12 +17,6 @@ import msgspec
 from msgspec import Raw
 
 from raftbook.errors import BusyError
-from raftbook.formats.json import Json, dumps
-from raftbook.queries import State
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.batcher import wake
-from raftbook.serving.service.request import DeskRequest
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.calls import FLAG, TIMEOUT_S, Signer
 from raftbook.extras.binance.common.errors import MALFORMED, BinanceError, Fault, fault_of
@@ -31,7 +25,13 @@ from raftbook.extras.binance.common.time_unit import in_microseconds
 from raftbook.extras.binance.handlers.orders import Submission, execution_of, read_cancel, read_order, refusal_in
 from raftbook.extras.binance.handlers.requests import REQUESTS
 from raftbook.extras.binance.websocket import Message, Options
+from raftbook.formats.json import Json, dumps
+from raftbook.queries import State
 from raftbook.serving.server.formats.frames import Encoding, frame_in_pieces, text_frame
+from raftbook.serving.service.batcher import wake
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.feeds.outlet import Outlet
+from raftbook.serving.service.request import DeskRequest
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import Role
 

@@ -10,5 +10,5 @@ owners.py      checks whether an account belongs to somebody else
 pseudonyms.py  account names that reveal nothing about their owners
 keys.py        derives each person's key from the administrator's key
 cards.py       the sheet with a link and a QR code for each person
-ranking.py     ranks the accounts by profit
+endpoint.py    `POST /v1/roster`
 """

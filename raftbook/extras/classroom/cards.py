@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 
 import segno
 
-from raftbook.security.signing import ApiKey, format_key
 from raftbook.extras.classroom.people import Person
+from raftbook.security.signing import ApiKey, format_key
 
 FIRST_LINES: Final = '<!doctype html>\n<meta name="generator" content="raftbook account import">\n'
 """The first lines of every generated sheet. They mark a file as ours, so that it may be overwritten."""

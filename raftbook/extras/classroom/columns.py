@@ -11,8 +11,7 @@ from typing import Final
 from anyascii import anyascii
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.typed_numbers import is_number
-from raftbook.formats.json.typed.units import is_currency
+from raftbook.extras.classroom.gradebooks import why_no_person
 from raftbook.extras.files.orders.columns import (
     Named,
     Words,
@@ -24,7 +23,8 @@ from raftbook.extras.files.orders.columns import (
     read_as,
 )
 from raftbook.extras.files.orders.rows import Row, below_titles, no_names
-from raftbook.extras.classroom.gradebooks import why_no_person
+from raftbook.formats.json.typed.typed_numbers import is_number
+from raftbook.formats.json.typed.units import is_currency
 
 ROW_NUMBER: Final = re.compile(r"[0-9]{1,3}\.?")
 """Matches an id that may be only a row number, and so may change when a row is inserted."""

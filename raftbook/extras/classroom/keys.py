@@ -11,8 +11,8 @@ import secrets
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Literal, NamedTuple
 
-from raftbook.security.signing import ApiKey, derive_public_key
 from raftbook.extras.classroom.owners import marks_in
+from raftbook.security.signing import ApiKey, derive_public_key
 from raftbook.vocabulary.types import Role
 
 _KEY_ID_BYTES: Final = 8

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 
 from anyascii import anyascii
 
-from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.extras.classroom.pseudonyms import Secret, secret_hash
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.vocabulary.types import DEFAULT_FEE_ACCOUNT
 
 _PREFIX: Final = "roster:"

@@ -20,40 +20,6 @@ from anyascii import anyascii
 from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.texts import encoding_of
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json import decimal_text
-from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
-from raftbook.formats.json.typed.typed_numbers import (
-    CURRENCY_SIGNS,
-    doubt_about,
-    is_number,
-    read_number,
-    shown_mark,
-    split_units,
-)
-from raftbook.formats.json.typed.units import Goods, check_money, fits, is_currency, split_name
-from raftbook.extras.files.orders.columns import (
-    ID_NAME,
-    NOT_ENOUGH,
-    SKIP,
-    Named,
-    look_like_ids,
-    named_columns,
-    options,
-    plain_name,
-)
-from raftbook.extras.files.orders.lookalikes import lookalike_in, lookalike_in_names
-from raftbook.extras.files.orders.rows import (
-    ERROR_TEXT,
-    MOST_ROWS_BEFORE_NAMES,
-    Row,
-    Sheet,
-    cell_name,
-    decoded,
-    error_fault,
-    sheet_of_text,
-    skipped,
-)
-from raftbook.extras.files.orders.unpacking import Unpacker, may_be_workbook, whole
 from raftbook.extras.classroom.columns import (
     HOW_TO_NAME,
     PLACEHOLDER,
@@ -80,6 +46,40 @@ from raftbook.extras.classroom.people import (
     refuse_faults,
 )
 from raftbook.extras.classroom.pseudonyms import Secret, pseudonym_of
+from raftbook.extras.files.orders.columns import (
+    ID_NAME,
+    NOT_ENOUGH,
+    SKIP,
+    Named,
+    look_like_ids,
+    named_columns,
+    options,
+    plain_name,
+)
+from raftbook.extras.files.orders.lookalikes import lookalike_in, lookalike_in_names
+from raftbook.extras.files.orders.rows import (
+    ERROR_TEXT,
+    MOST_ROWS_BEFORE_NAMES,
+    Row,
+    Sheet,
+    cell_name,
+    decoded,
+    error_fault,
+    sheet_of_text,
+    skipped,
+)
+from raftbook.extras.files.orders.unpacking import Unpacker, may_be_workbook, whole
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.formats.json.typed.typed_numbers import (
+    CURRENCY_SIGNS,
+    doubt_about,
+    is_number,
+    read_number,
+    shown_mark,
+    split_units,
+)
+from raftbook.formats.json.typed.units import Goods, check_money, fits, is_currency, split_name
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
 
 _FIELDS: Final = "name, first, last, email, id, account and the assets"

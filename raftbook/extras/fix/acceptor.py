@@ -14,16 +14,16 @@ from structlog import get_logger
 from raftbook.basics.jobs import Job
 from raftbook.basics.listening import Acceptor
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.security.client_addresses import source_of
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.feeds.alarm import Alarm
-from raftbook.serving.service.on_node import NodeDesk
 from raftbook.extras.fix.connection import FixConnection, OpenService
 from raftbook.extras.fix.market_data import MarketData
 from raftbook.extras.fix.protocol.logon import Logon, Purpose
 from raftbook.extras.fix.trading import Trading
-from raftbook.serving.service.fix_metrics import FixFigures
+from raftbook.security.client_addresses import source_of
 from raftbook.serving.server.server import BoundedServer
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.feeds.alarm import Alarm
+from raftbook.serving.service.fix_metrics import FixFigures
+from raftbook.serving.service.on_node import NodeDesk
 
 _log = get_logger()
 

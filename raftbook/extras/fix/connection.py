@@ -11,12 +11,12 @@ from typing import Protocol
 from structlog import get_logger
 
 from raftbook.extras.fix.codec.codec import LongMessage, Outgoing
-from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.extras.fix.protocol.logon import Logon
 from raftbook.extras.fix.protocol.session import Now, Session
 from raftbook.serving.server.connection import ClientConnection, ServerState
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.server.quota import Share
+from raftbook.serving.service.feeds.alarm import Alarm
 
 _log = get_logger()
 

@@ -11,11 +11,6 @@ from typing import Final
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.extras.fix.codec import kinds, tags
 from raftbook.extras.fix.codec.codec import Message
-from raftbook.queries.listings import check_listed
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
-from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.on_node import NodeDesk
 from raftbook.extras.fix.connection import FixConnection
 from raftbook.extras.fix.protocol.logon import Logon
 from raftbook.extras.fix.protocol.market import (
@@ -33,8 +28,13 @@ from raftbook.extras.fix.protocol.market import (
     wish_of,
 )
 from raftbook.extras.fix.protocol.service import OTHER_REASON, UNKNOWN_ID, OwnNumbers, Reject
+from raftbook.queries.listings import check_listed
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import problem_of, unexpected
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
+from raftbook.serving.service.feeds.outlet import Outlet
+from raftbook.serving.service.on_node import NodeDesk
 
 _OPTIONS: Final = SubscriptionOptions(Encoding.JSON, None, 0.0, lambda _: None)
 """Subscription options. The encoding is ignored, since FIX channels encode their own messages."""

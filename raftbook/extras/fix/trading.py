@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterable, Sequence
 from math import inf
 
 from raftbook.errors import BusyError, ProblemError, StorageFullError
+from raftbook.extras.fix.connection import FixConnection
+from raftbook.extras.fix.market_data import DeskSink, count_request, log_out_for
+from raftbook.extras.fix.protocol.logged import LoggedSession
+from raftbook.extras.fix.protocol.logon import Logon
 from raftbook.queries import State
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.exchange_service import Client
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.on_node import NodeDesk, NodeVisit
-from raftbook.extras.fix.connection import FixConnection
-from raftbook.extras.fix.market_data import DeskSink, count_request, log_out_for
-from raftbook.extras.fix.protocol.logged import LoggedSession
-from raftbook.extras.fix.protocol.logon import Logon
 from raftbook.vocabulary.commands import SessionStep
 
 

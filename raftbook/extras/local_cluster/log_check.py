@@ -17,11 +17,11 @@ from raftbook.engine.exchange import Exchange
 from raftbook.errors import DamagedLogError, NotHeldError
 from raftbook.extras.fix.codec import kinds
 from raftbook.extras.fix.codec.codec import Outgoing
+from raftbook.extras.fix.protocol.reports import messages_of
+from raftbook.extras.local_cluster.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.formats.json import Json, report_to_json
 from raftbook.queries.kept_session import KeptSession
-from raftbook.extras.fix.protocol.reports import messages_of
 from raftbook.state_machine import StateMachine
-from raftbook.extras.local_cluster.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import (

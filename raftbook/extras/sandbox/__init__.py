@@ -27,20 +27,3 @@ result is a snapshot and a history database per node. A reset opens a fresh copy
     enclosure/        `raftbook sandbox run`: a command in a network that has only the sandbox
     memory/           `raftbook.in_memory`: client, API and engine in the caller's thread, without network and log
 """
-
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from raftbook.extras.sandbox.handle import Sandbox
-
-__all__ = ["Sandbox"]
-
-
-def __getattr__(name: str) -> object:
-    if name in __all__:
-        from raftbook.extras.sandbox import handle  # noqa: PLC0415 (every run of pytest imports this package)
-
-        return getattr(handle, name)
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

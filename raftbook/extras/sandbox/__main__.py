@@ -12,9 +12,9 @@ from raftbook.errors import RaftbookError
 from raftbook.serving.process.imports import quick_imports
 
 with quick_imports():
+    from raftbook.extras.local_cluster.local_cluster import run_until_ended
     from raftbook.extras.sandbox.director import running
     from raftbook.extras.sandbox.options import Options
-    from raftbook.extras.local_cluster.local_cluster import run_until_ended
 
 
 async def _serve(options: Options) -> None:

@@ -18,11 +18,11 @@ from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.errors import ConfigError
-from raftbook.records.history.selection import items_of
-from raftbook.records.history.store import Store
 from raftbook.extras.sandbox.market.past import earliest, past
 from raftbook.extras.sandbox.market.traders import TRADERS, Traders
 from raftbook.extras.sandbox.plan import Plan
+from raftbook.records.history.selection import items_of
+from raftbook.records.history.store import Store
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import Command, RaiseLevel, SetAccountLimits

@@ -14,9 +14,9 @@ from typing import Any, Final
 from raftbook.basics.child_processes import module_command, with_import_path
 from raftbook.basics.systems import OWN_GROUP, kill_group, socket_pair, start_python
 from raftbook.errors import NoQuorumError, UnreachableError
-from raftbook.extras.sandbox.link import Handlers, Link
 from raftbook.extras.local_cluster.local_cluster import LOG_TAIL_LINES, NodeFailedError
 from raftbook.extras.local_cluster.peer_network import PeerNetwork
+from raftbook.extras.sandbox.link import Handlers, Link
 
 _MODULE: Final = "raftbook.extras.sandbox.nodes"
 _LAST_ANSWER_S: Final = 5.0

@@ -21,6 +21,8 @@ from raftbook.basics.garbage_collector import without_looks
 from raftbook.basics.near_names import check_symbol
 from raftbook.cluster.config.cluster_file import dumps
 from raftbook.errors import NoQuorumError, ProblemError, RaftbookError
+from raftbook.extras.local_cluster.local_cluster import ended_at_once
+from raftbook.extras.local_cluster.peer_network import PeerNetwork
 from raftbook.extras.sandbox.beginning import write_beginning
 from raftbook.extras.sandbox.cluster import Nodes
 from raftbook.extras.sandbox.faults import OF_STREAMS, Fault, Faults, Visitor
@@ -30,8 +32,6 @@ from raftbook.extras.sandbox.options import Options
 from raftbook.extras.sandbox.plan import Plan, plan_of
 from raftbook.security.logs import configure_logs, wants_short_form
 from raftbook.security.terminal_log import narrator
-from raftbook.extras.local_cluster.local_cluster import ended_at_once
-from raftbook.extras.local_cluster.peer_network import PeerNetwork
 
 _STEP_S: Final = 1.0
 """The interval at which the simulated traders act."""

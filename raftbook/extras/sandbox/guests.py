@@ -10,12 +10,12 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.basics.near_names import check_symbol
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
-from raftbook.formats.json import decimal_text
-from raftbook.formats.json.numbers import price_text
 from raftbook.extras.sandbox.market.client_view import ClientView, Holdings, instrument_from, price_from
 from raftbook.extras.sandbox.market.markets import Pair
 from raftbook.extras.sandbox.market.prices import Prices
 from raftbook.extras.sandbox.market.quoting import SIGN, Quoting, pushed, step_towards, units_of
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import price_text
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Side, TradingStatus
 

@@ -25,8 +25,8 @@ from raftbook.cluster.config.cluster import (
 )
 from raftbook.cluster.config.cluster_file import parse_config, read_named, shipped_configs
 from raftbook.errors import AddressInUseError, ConfigError, InvalidCommandError
-from raftbook.formats.json.typed.units import fits, sign_of
 from raftbook.extras.files.prices import Recording, assets_of, read_recording
+from raftbook.extras.local_cluster.local_cluster import are_free
 from raftbook.extras.sandbox.market.exchange_info import check_symbols, read_exchange_info
 from raftbook.extras.sandbox.market.markets import (
     Markets,
@@ -42,7 +42,7 @@ from raftbook.extras.sandbox.market.markets import (
 )
 from raftbook.extras.sandbox.market.rate_limits import USUAL_LIMITS, Limit
 from raftbook.extras.sandbox.options import Options
-from raftbook.extras.local_cluster.local_cluster import are_free
+from raftbook.formats.json.typed.units import fits, sign_of
 from raftbook.vocabulary.commands import AddInstrument, SetAccountLimits
 
 MOST_SYMBOLS: Final = 50

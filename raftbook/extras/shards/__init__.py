@@ -7,7 +7,7 @@ hold through the gateway. Between shards there is no order and no atomicity.
     shard_map       PURE: maps symbols to shards, splits commands by shard, and merges the reports
     map_file        the TOML file that lists the shards
     shards          sends commands to the shards, and joins their reports
-    desk            forwards the commands and subscriptions of each connection
-
-Its endpoints are in api/shards/, and its process is extras/shards/gateway.py.
+    service         forwards the commands and subscriptions of each connection
+    endpoints, api  the gateway's /v1
+    gateway         its process
 """

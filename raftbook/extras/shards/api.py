@@ -6,17 +6,17 @@ import time
 
 from starlette.types import Scope
 
+from raftbook.extras.shards.endpoints import ShardHandlers
+from raftbook.extras.shards.service import ShardDesk
 from raftbook.queries.attention import process_needs
 from raftbook.security.signing import LOG_TIME_HEADER
 from raftbook.security.tls import NodeTls
-from raftbook.serving.api.routes import Metrics, door_with
 from raftbook.serving.api.http.endpoint import routes_of
 from raftbook.serving.api.http.metrics import MetricsHandlers, certificate_expiry, stream_connections
-from raftbook.extras.shards.endpoints import ShardHandlers
+from raftbook.serving.api.routes import Metrics, door_with
 from raftbook.serving.api.stream.session import Stream
 from raftbook.serving.server.entrance import Door
 from raftbook.serving.server.middleware import AnswerHeaders
-from raftbook.extras.shards.service import ShardDesk
 
 
 def door_of_gateway(desk: ShardDesk, tls: NodeTls | None, *sources: Metrics) -> Door:

@@ -17,6 +17,15 @@ from starlette.requests import Request
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import NotEnabledError, NotHeldError, ProblemError, RaftbookError
+from raftbook.extras.shards.shard_map import (
+    ASK_A_NODE,
+    NAMING_AN_ORDER,
+    OF_EVERY_SHARD,
+    OF_ONE_CLUSTER,
+    OrderName,
+    qualified,
+)
+from raftbook.extras.shards.shards import Shards
 from raftbook.formats.json import Json
 from raftbook.queries.attention import need
 from raftbook.serving.api.http.accounts import AccountHandlers
@@ -43,15 +52,6 @@ from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import NeedHandlers
 from raftbook.serving.api.venue.pages import joined_pages
 from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
-from raftbook.extras.shards.shard_map import (
-    ASK_A_NODE,
-    NAMING_AN_ORDER,
-    OF_EVERY_SHARD,
-    OF_ONE_CLUSTER,
-    OrderName,
-    qualified,
-)
-from raftbook.extras.shards.shards import Shards
 
 SHARD_HEADER: Final = "Raftbook-Shard"
 _SHARD: Final = Parameter("shard", {"type": "string"}, "The shard, if no symbol determines it.")

@@ -20,12 +20,14 @@ from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_proxy
 from raftbook.cluster.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, parse_address
 from raftbook.errors import ConfigError
+from raftbook.extras.shards.api import door_of_gateway
+from raftbook.extras.shards.map_file import GatewayFile, load_gateway_file
+from raftbook.extras.shards.service import ShardDesk
+from raftbook.extras.shards.shard_map import Shard, ShardMap
+from raftbook.extras.shards.shards import Shards, ShardUpstream
 from raftbook.security.client_addresses import is_loopback
 from raftbook.security.logs import configure_logs
 from raftbook.security.tls import NodeTls, certified_names
-from raftbook.serving.service.caller import Rules
-from raftbook.serving.service.http_callers import admit
-from raftbook.extras.shards.api import door_of_gateway
 from raftbook.serving.process.running import (
     EXIT_DONE,
     load_tls,
@@ -38,10 +40,8 @@ from raftbook.serving.server.entrance import Entrance
 from raftbook.serving.server.figures import RequestCounts, ServerFigures
 from raftbook.serving.server.origins import AllowedOrigins
 from raftbook.serving.server.server import LISTEN_BACKLOG, BoundedServer
-from raftbook.extras.shards.service import ShardDesk
-from raftbook.extras.shards.map_file import GatewayFile, load_gateway_file
-from raftbook.extras.shards.shard_map import Shard, ShardMap
-from raftbook.extras.shards.shards import Shards, ShardUpstream
+from raftbook.serving.service.caller import Rules
+from raftbook.serving.service.http_callers import admit
 
 
 class ShardGateway:

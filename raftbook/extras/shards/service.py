@@ -15,15 +15,15 @@ from typing import Any, Literal, cast
 from raftbook.basics.jobs import Jobs
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.extras.shards.shard_map import OrderName, Routed, join
+from raftbook.extras.shards.shards import Shards, problem_from
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, TapeChannel
+from raftbook.serving.forwarding.channel import ForwardingVisit
+from raftbook.serving.forwarding.upstream import Outcome
+from raftbook.serving.server.formats.problems import malformed, stamp_refused, unexpected
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.serving.service.request import DeskRequest
-from raftbook.serving.forwarding.upstream import Outcome
-from raftbook.serving.forwarding.channel import ForwardingVisit
-from raftbook.serving.server.formats.problems import malformed, stamp_refused, unexpected
-from raftbook.extras.shards.shard_map import OrderName, Routed, join
-from raftbook.extras.shards.shards import Shards, problem_from
 
 
 class ShardDesk(Desk):

@@ -16,10 +16,10 @@ from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
 from raftbook.client.transport.authentication import steady_ns
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.extras.shards.shard_map import Element, OrderName, Routed, Shard, ShardMap, join, split
 from raftbook.formats.json import Json
 from raftbook.serving.forwarding.upstream import TIMEOUT_S, Upstream, lost_answer
 from raftbook.serving.server.formats.problems import problem_of, stamp_refused
-from raftbook.extras.shards.shard_map import Element, OrderName, Routed, Shard, ShardMap, join, split
 from raftbook.vocabulary.stamps import Stamp
 
 

@@ -16,16 +16,16 @@ from raftbook.client.sender import Context
 from raftbook.client.transport.failures import LostAnswerError, lost_if_taken
 from raftbook.client.transport.nodes import Nodes, unreachable
 from raftbook.errors import BusyError, NotEnabledError, ProblemError, RaftbookError
-from raftbook.formats.json.views import refused_report
-from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.batcher import check_not_draining
-from raftbook.serving.service.stamping import final_problem, with_refusals
-from raftbook.serving.server.formats.problems import problem_of, stamp_refused
 from raftbook.extras.simulator.mix import random_of
 from raftbook.extras.simulator.sending_checks import Traced
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.node import SimulatedNode
+from raftbook.formats.json.views import refused_report
+from raftbook.serving.server.formats.problems import problem_of, stamp_refused
+from raftbook.serving.service.batcher import check_not_draining
+from raftbook.serving.service.caller import Caller, Rules
+from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.stamping import final_problem, with_refusals
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.stamp_bytes import DoorRefusal

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Final, TypeVar
 
-from raftbook.records.history.blocks import decompress
-from raftbook.records.history.lookups import Candles, FindCandles, FindItems, Items, Query
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.node import SimulatedNode
 from raftbook.extras.simulator.world.replay import require
+from raftbook.records.history.blocks import decompress
+from raftbook.records.history.lookups import Candles, FindCandles, FindItems, Items, Query
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import MAX_INTEGER
 

@@ -14,9 +14,6 @@ from typing import Final
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, StorageFullError
 from raftbook.extras.fix.codec.codec import SOH, Message, Outgoing, Reader, framed, time_text
-from raftbook.queries import State
-from raftbook.queries.kept_session import find_session
-from raftbook.queries.venue import instruments_of
 from raftbook.extras.fix.protocol.logged import LoggedSession
 from raftbook.extras.fix.protocol.reports import messages_of
 from raftbook.extras.fix.protocol.session import Now, Session
@@ -25,6 +22,9 @@ from raftbook.extras.simulator.mix import CROWDED_ORDERS_KEPT, Feature, Mix, ran
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.node import SimulatedNode
 from raftbook.extras.simulator.world.replay import require
+from raftbook.queries import State
+from raftbook.queries.kept_session import find_session
+from raftbook.queries.venue import instruments_of
 from raftbook.vocabulary.commands import AddInstrument, NewOrder, SessionLogon, SessionStep, SetAccountLimits
 from raftbook.vocabulary.types import MAX_INTEGER, SESSIONS_LEVEL, Number, OrderType, SessionType, Side, TimeInForce
 

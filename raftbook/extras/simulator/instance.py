@@ -9,15 +9,15 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.errors import TapeError
+from raftbook.extras.simulator.mix import random_of
+from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.node import SimulatedNode
+from raftbook.extras.simulator.world.replay import InvariantError, require
 from raftbook.instance.books import Books, Snapshot, Update, Witness, read_message
 from raftbook.notary.checkpoints import digest_text
 from raftbook.queries.markets import public_books
 from raftbook.records.feed import TapeChannel
 from raftbook.records.feed.accounts import account_event_to_json
-from raftbook.extras.simulator.mix import random_of
-from raftbook.extras.simulator.world.cluster import SimulatedCluster
-from raftbook.extras.simulator.world.node import SimulatedNode
-from raftbook.extras.simulator.world.replay import InvariantError, require
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import TAPE_LEVEL
 

@@ -49,11 +49,11 @@ from raftbook.engine.state.request import EngineRequest
 from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.state import Funds
 from raftbook.errors import StorageError
-from raftbook.serving.service.caller import Caller
 from raftbook.extras.simulator.accidents import live_with_accidents
 from raftbook.extras.simulator.life import Life, live
 from raftbook.extras.simulator.mix import Feature, Focus
 from raftbook.extras.simulator.world import network
+from raftbook.serving.service.caller import Caller
 from raftbook.vocabulary import split_entry
 from raftbook.vocabulary.stamp_bytes import PASSED
 

@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 from raftbook.client.batch_sender import Mode
 from raftbook.client.outgoing import Outgoing, is_definite, may_be_repeated, submission_of
-from raftbook.formats.json.views import command_to_json
 from raftbook.extras.simulator.world.invariants import Invariants
 from raftbook.extras.simulator.world.replay import require
+from raftbook.formats.json.views import command_to_json
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.stamp_bytes import REFUSED_AT_DOOR
 from raftbook.vocabulary.stamps import Stamp

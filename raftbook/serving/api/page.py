@@ -29,7 +29,7 @@ _MEDIA_TYPES: Final[Mapping[str, str]] = {
     ".woff2": "font/woff2",
     ".txt": "text/plain; charset=utf-8",
 }
-_ROOT: Final = Path(__file__).parent / "web"
+_ROOT: Final = Path(__file__).parents[1] / "pages"
 _REFERENCE_POLICY: Final = (
     "default-src 'none'; {scripts}; img-src 'self' data:; connect-src 'self'; "
     "style-src 'self'; font-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"

@@ -19,9 +19,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.node import Node
-from raftbook.serving.api.venue.ranking import GroupHandlers
+from raftbook.serving import extras
 from raftbook.serving.api.http.accounts import AccountHandlers
 from raftbook.serving.api.http.cluster import ClusterHandlers
 from raftbook.serving.api.http.commands import command_routes
@@ -46,9 +44,12 @@ from raftbook.serving.api.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.api.venue.holdings import HoldingHandlers
 from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import CONDITION_PATH, NeedHandlers
+from raftbook.serving.api.venue.ranking import RankingHandlers
 from raftbook.serving.server.entrance import Door
 from raftbook.serving.server.figures import ServerFigures
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
+from raftbook.serving.service.node import Node
+from raftbook.serving.service.on_node import NodeDesk
 
 OPEN_PATHS: Final = (
     "/",
@@ -90,8 +91,8 @@ def door_of_node(
     relay.offer(CONDITION_PATH, needs.tell_condition)
     endpoints = [
         *command_routes(desk),
-        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), GroupHandlers(desk), metrics),
-        *routes_of(needs),
+        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), RankingHandlers(desk)),
+        *routes_of(*(kind(desk) for kind in extras.endpoints()), metrics, needs),
         *relay.routes,
     ]
     endpoints += routes_of(OpenApiHandlers(endpoints, service.config))

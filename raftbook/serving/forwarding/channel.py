@@ -18,11 +18,11 @@ from raftbook.client.transport.authentication import steady_ns
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.formats.json import command_to_json, fields_from_json
 from raftbook.formats.json.commands import json_from_fields
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
-from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest, refused
 from raftbook.serving.forwarding.upstream import Forwarder, Upstream
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest, refused
 from raftbook.vocabulary.commands import CancelAll
 
 

@@ -20,14 +20,14 @@ from functools import partial
 from typing import Final, cast, final
 
 from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError
+from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, DeskRequest, refused
 from raftbook.serving.service.node import Service
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, DeskRequest, refused
 from raftbook.serving.service.stamping import Stamping, door_refusal
 from raftbook.serving.service.trade_terms import with_trade_terms
 from raftbook.serving.service.wrong_names import checked_cancel
-from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.vocabulary.commands import CancelAll, CorrectTrade
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission

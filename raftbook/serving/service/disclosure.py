@@ -17,9 +17,9 @@ from raftbook.formats.json import Json, dumps, event_to_json, report_to_json
 from raftbook.formats.json.report_text import write_report
 from raftbook.formats.json.views import omitted_to_json, refused_report, skipped_report
 from raftbook.records.feed.accounts import accounts_of, is_public, without_others
+from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.stamping import final_problem
-from raftbook.serving.server.formats.slices import Items
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.events import Event
 from raftbook.vocabulary.execution import Execution, Report

@@ -16,14 +16,14 @@ from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import BusyError, ProblemError, RaftbookError
 from raftbook.records.feed import Channel
+from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.server.formats.slices import Slices
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.disclosure import ReportWriter
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.keys import Keys
 from raftbook.serving.service.request import Answer, DeskRequest, refused
 from raftbook.serving.service.stamping import door_refusal
-from raftbook.serving.server.formats.frames import Encoding
-from raftbook.serving.server.formats.slices import Slices
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
 

@@ -8,9 +8,9 @@ from typing import Final
 from starlette.types import Scope
 
 from raftbook.security.client_addresses import source_of
+from raftbook.serving.server.request_log import KEY_ID
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.exchange_service import Desk
-from raftbook.serving.server.request_log import KEY_ID
 
 _CALLER: Final = "raftbook.caller"
 _DESK: Final = "raftbook.serving.service"

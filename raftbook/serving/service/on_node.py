@@ -27,18 +27,18 @@ from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
 from raftbook.security.hmac_secrets import read_master
 from raftbook.serving.service.archived_trades import latest_trades
+from raftbook.serving.service.batcher import Reception, RequestReception, check_not_draining
 from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
 from raftbook.serving.service.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.serving.service.feeds.empty_updates import HURRY_S
 from raftbook.serving.service.feeds.staleness import StaleNotices
 from raftbook.serving.service.keys import ClusterKeys
+from raftbook.serving.service.node import Service
 from raftbook.serving.service.reads import Reads
-from raftbook.serving.service.batcher import Reception, RequestReception, check_not_draining
 from raftbook.serving.service.report_warnings import ReportWarnings
 from raftbook.serving.service.request import DeskRequest, random_client_order_id
-from raftbook.serving.service.node import Service
 from raftbook.serving.service.stamping import Stamping
 from raftbook.serving.service.trade_terms import Lookups, with_trade_terms
 from raftbook.time_zones import with_offsets

@@ -14,8 +14,8 @@ from raftbook.queries.markets import kept_trades
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.lookups import Find, FindExtent, Page
-from raftbook.serving.service.order_pasts import PATIENCE_S
 from raftbook.serving.service.node import Service
+from raftbook.serving.service.order_pasts import PATIENCE_S
 from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade

@@ -11,8 +11,8 @@ from mypy_extensions import mypyc_attr
 
 from raftbook.errors import RaftbookError
 from raftbook.formats.json import Json
-from raftbook.serving.service.caller import Caller
 from raftbook.serving.server.formats.problems import unexpected
+from raftbook.serving.service.caller import Caller
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.stamps import Stamp
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftbook.formats.json import Json
-from raftbook.serving.service.exchange_service import Desk, Visit
-from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.server.conversation import POLICY_VIOLATION, Socket
 from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.service.exchange_service import Desk, Visit
+from raftbook.serving.service.feeds.outlet import Outlet
 
 MAX_MALFORMED_IN_A_ROW: Final = 16
 

@@ -16,9 +16,9 @@ from typing import Final, final
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.security.redaction import redacted
+from raftbook.serving.server.formats.problems import malformed, problem_of, stamp_refused
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.node import Service
-from raftbook.serving.server.formats.problems import malformed, problem_of, stamp_refused
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamp_bytes import MINUTE, DoorRefusal, encode_stamp, minute_of
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp

@@ -7,9 +7,9 @@ from raftbook.queries.adjustments import kept_trade, lacks_terms, symbol_of_trad
 from raftbook.queries.venue import progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.lookups import Find, FindExtent, Page
+from raftbook.serving.service.node import Service
 from raftbook.serving.service.order_pasts import PATIENCE_S
 from raftbook.serving.service.other_trades import add_other_trades
-from raftbook.serving.service.node import Service
 from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import Reason

@@ -7,9 +7,9 @@ from functools import partial
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import OutcomeUnknownError, RaftbookError
+from raftbook.extras.simulator.clients import hand_in
 from raftbook.formats.json import command_from_fields
 from raftbook.security.signing import format_key
-from raftbook.extras.simulator.clients import hand_in
 from tests.client.lives.faults import AT_PROXY, Fault
 from tests.client.lives.life import Life
 from tests.client.lives.programs import Call, Program

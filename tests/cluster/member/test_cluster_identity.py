@@ -18,11 +18,11 @@ from raftbook.cluster.replication.network.messages import (
     SnapshotChunk,
 )
 from raftbook.errors import DataFolderError, LogConflictError, ProtocolError
-from raftbook.state_machine import StateMachine
 from raftbook.extras.simulator.accident_checks import AccidentChecks
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.machine import CLUSTER_NAME
 from raftbook.extras.simulator.world.settings import ClusterSettings, add_node
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import RaiseLevel, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL

@@ -13,6 +13,7 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.extras.bench.neighbours import held_contract
 from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import AddInstrument, CancelOrder, NewOrder, RaiseLevel, Settle, Tick
@@ -26,7 +27,6 @@ from raftbook.vocabulary.types import (
     Side,
     TimeInForce,
 )
-from raftbook.extras.bench.neighbours import held_contract
 
 START_NS = 1_800_000_000_000_000_000
 SECOND_NS = 1_000_000_000

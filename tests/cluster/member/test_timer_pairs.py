@@ -11,6 +11,7 @@ import pytest
 
 from raftbook.cluster.member.proposer import WORK_PAUSE_S
 from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.extras.bench.neighbours import held_contract
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.command_bytes import encode_logged
@@ -38,7 +39,6 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
 )
-from raftbook.extras.bench.neighbours import held_contract
 from tests.cluster.member.test_expiry import ACME, SECOND_NS, START_NS, Alone, order
 
 MINUTE_NS = 60 * SECOND_NS

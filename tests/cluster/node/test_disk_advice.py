@@ -7,8 +7,8 @@ import pytest
 from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.node.disk_advice import advise
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
-from raftbook.records.history.worker.messages import Footprint
 from raftbook.extras.simulator.world.disk import SimulatedDisk
+from raftbook.records.history.worker.messages import Footprint
 
 MIB = 1 << 20
 MARGIN = 256 * MIB

@@ -35,9 +35,9 @@ from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event, log_index_of
+from raftbook.records.history.lookups import Candles, Find, FindCandles, FindFees, FindItems, Items, Page, Totals
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.proofs import Proof, read_proofs
-from raftbook.records.history.lookups import Candles, Find, FindCandles, FindFees, FindItems, Items, Page, Totals
 from raftbook.records.history.store import open_to_read
 from raftbook.records.history.worker.messages import (
     Ask,

@@ -12,13 +12,13 @@ from itertools import islice, pairwise
 import pytest
 from websockets.exceptions import ConnectionClosed
 
-from raftbook.serving.service.order_pasts import KnownOrder, known_orders
 from raftbook.extras.binance.account_events import AccountEvents
 from raftbook.extras.binance.common.shapes import known_order_to_json, order_status
 from raftbook.extras.binance.websocket import MessageSession
 from raftbook.extras.binance.ws_api import PATH
-from raftbook.serving.server.formats.slices import Slices
 from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.serving.server.formats.slices import Slices
+from raftbook.serving.service.order_pasts import KnownOrder, known_orders
 from raftbook.vocabulary.commands import AddAsset, Deposit, RevokeKey, Transfer, Withdraw
 from raftbook.vocabulary.types import Number, OrderStatus
 from tests.extras.binance.ws_client import WsClient, open_ws

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.serving.service.order_pasts import last_change
 from raftbook.extras.binance.account_events import AccountEvents
+from raftbook.serving.service.order_pasts import last_change
 from tests.engine.script_commands import parse_command
 
 UNITS = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"

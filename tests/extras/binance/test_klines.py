@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftbook.market_data.candles import ALL_INTERVALS, Candle
 from raftbook.extras.binance.common.market_shapes import kline_of
+from raftbook.market_data.candles import ALL_INTERVALS, Candle
 from tests.extras.binance.test_market import enter, get, trade
 from tests.support.sample_orders import order, sell
 

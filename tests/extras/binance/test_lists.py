@@ -9,12 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.errors import NotReadyError
-from raftbook.records.history.lookups import FindEnds
-from raftbook.serving.service.list_pasts import known_lists
-from raftbook.serving.service.order_pasts import known_orders
 from raftbook.extras.binance.common.list_shapes import list_to_json
 from raftbook.extras.binance.common.shapes import known_order_to_json
 from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.records.history.lookups import FindEnds
+from raftbook.serving.service.list_pasts import known_lists
+from raftbook.serving.service.order_pasts import known_orders
 from tests.extras.binance.scenes import deposit, fields, listen, trade_at
 from tests.extras.binance.signing import done, refused
 from tests.extras.binance.ws_client import open_ws

@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from msgspec.structs import astuple, replace
 
 from raftbook.engine import OrderState, OrderStatus, OrderType, SelfTradePrevention, Side, TimeInForce
-from raftbook.formats.json import dumps
-from raftbook.serving.service.order_pasts import KnownOrder
 from raftbook.extras.binance.common.order_text import acknowledged_text, canceled_text, placed_text
 from raftbook.extras.binance.common.shapes import ACKNOWLEDGED, canceled_to_json, placed_to_json
+from raftbook.formats.json import dumps
+from raftbook.serving.service.order_pasts import KnownOrder
 from raftbook.vocabulary.event_bytes import encode_plain, without_unset
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.engine.exchanges import exchange_with

@@ -13,11 +13,11 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.frames import Opcode
 
+from raftbook.extras.binance.api import binance_door
 from raftbook.extras.sandbox.market.rate_limits import USUAL_LIMITS
 from raftbook.extras.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.extras.sandbox.nodes.layer import Layer
 from raftbook.extras.sandbox.nodes.limits import BinanceLimits
-from raftbook.extras.binance.api import binance_door
 from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode
 from tests.support.server import serve, with_binance

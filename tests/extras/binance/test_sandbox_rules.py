@@ -19,9 +19,16 @@ from raftbook.cluster.config.binance_rules import Rules, parse_rules
 from raftbook.cluster.config.cluster import BinanceConfig
 from raftbook.cluster.config.cluster_file import dumps, parse_config
 from raftbook.errors import ConfigError
-from raftbook.extras.sandbox.market.markets import assets_for, for_prices, instrument_of, pairs_of, usual_rules, values_of
 from raftbook.extras.binance.common.calls import number
 from raftbook.extras.binance.handlers.requests import REQUESTS
+from raftbook.extras.sandbox.market.markets import (
+    assets_for,
+    for_prices,
+    instrument_of,
+    pairs_of,
+    usual_rules,
+    values_of,
+)
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import Deposit, NewOrder, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL, OrderType, Side, TimeInForce

@@ -13,14 +13,14 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
 from raftbook.cluster.config.cluster import BinanceConfig
-from raftbook.serving.service.feeds import delivery
 from raftbook.extras.binance.market_streams import Stream
 from raftbook.serving.process.node_app import server_of
 from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
+from raftbook.serving.service.feeds import delivery
+from tests.engine.script_commands import parse_command
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.test_klines import MINUTE_MS, MINUTE_NS
 from tests.extras.binance.test_market import BANDED, enter, get, sweep, trade
-from tests.engine.script_commands import parse_command
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 from tests.support.server import free_listener, serve, url_of, with_binance

@@ -13,8 +13,8 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
-from raftbook.security.hmac_secrets import secret_of
 from raftbook.extras.binance.ws_requests import texts_of
+from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import CancelAll, RevokeKey, Tick
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader, done

@@ -14,8 +14,8 @@ from cli.main import app
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import OutcomeUnknownError
-from raftbook.security.signing import format_key, parse_key
 from raftbook.extras.classroom.owners import key_name
+from raftbook.security.signing import format_key, parse_key
 from tests.cli.test_account import OPERATOR, served
 from tests.support.memory_node import make_config
 from tests.support.server import free_listener, url_of

@@ -13,11 +13,11 @@ from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
 from cli.main import app
+from raftbook.extras.fix.protocol import market
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls, client_context
-from raftbook.serving.service.feeds import delivery
-from raftbook.extras.fix.protocol import market
 from raftbook.serving.server.formats import slices
+from raftbook.serving.service.feeds import delivery
 from raftbook.vocabulary.commands import CancelAll, RevokeKey, SetStatus
 from raftbook.vocabulary.types import Number, Side, TradingStatus
 from tests.engine.script_commands import parse_command

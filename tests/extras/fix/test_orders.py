@@ -10,10 +10,10 @@ import pytest
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.sessions.request import RequestOfSession
 from raftbook.extras.fix.codec.codec import FieldError, parse
-from raftbook.queries.kept_session import session_by_id
 from raftbook.extras.fix.protocol.notes import note_of
 from raftbook.extras.fix.protocol.reports import Reports, messages_of
 from raftbook.extras.fix.protocol.requests import Refusal, request_of, step_of
+from raftbook.queries.kept_session import session_by_id
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.command_bytes import decode_logged, encode_step
 from raftbook.vocabulary.commands import (

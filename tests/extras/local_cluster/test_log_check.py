@@ -10,12 +10,12 @@ import pytest
 
 from raftbook.cluster.offline import LogEntry
 from raftbook.cluster.replication.journal import REGULAR_COMMAND
-from raftbook.formats.json import report_to_json
-from raftbook.state_machine import StateMachine
 from raftbook.extras.local_cluster import ledger
 from raftbook.extras.local_cluster.ledger import Attempt, DefiniteAnswer, Ledger, Record
 from raftbook.extras.local_cluster.local_cluster import ACME
 from raftbook.extras.local_cluster.log_check import _Copy, _may_outlive, check_logs, reports_of
+from raftbook.formats.json import report_to_json
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.vocabulary.commands import CancelOrder, NewOrder, RaiseLevel, SessionLogon, SessionRequest, Tick

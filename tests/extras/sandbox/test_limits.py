@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftbook.extras.sandbox.market.rate_limits import USUAL_LIMITS, Limit
-from raftbook.extras.sandbox.nodes.limits import FIRST_BAN_S, REFUSALS_UNTIL_BAN, BinanceLimits
-from raftbook.extras.sandbox.weights import weight_of
 from raftbook.extras.binance.common.errors import BinanceError
 from raftbook.extras.binance.ws_api import OWN_REQUESTS
 from raftbook.extras.binance.ws_requests import REQUESTS_BY_NAME
+from raftbook.extras.sandbox.market.rate_limits import USUAL_LIMITS, Limit
+from raftbook.extras.sandbox.nodes.limits import FIRST_BAN_S, REFUSALS_UNTIL_BAN, BinanceLimits
+from raftbook.extras.sandbox.weights import weight_of
 
 
 class Exchange:

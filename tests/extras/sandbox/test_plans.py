@@ -186,7 +186,12 @@ def test_the_pytest_plugin_imports_no_heavy_modules():
     program += "import raftbook.extras.sandbox.pytest_plugin; "
     program += "print(*sorted({*sys.modules} - known))"
     imported = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
-    assert imported.split() == ["raftbook", "raftbook.errors", "raftbook.sandbox", "raftbook.extras.sandbox.pytest_plugin"]
+    assert imported.split() == [
+        "raftbook",
+        "raftbook.errors",
+        "raftbook.sandbox",
+        "raftbook.extras.sandbox.pytest_plugin",
+    ]
 
 
 def test_the_pytest_plugin_does_not_trigger_assert_rewriting_in_raftbook():

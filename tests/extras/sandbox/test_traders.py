@@ -8,11 +8,11 @@ import pytest
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
-from raftbook.formats.json import command_from_fields
 from raftbook.extras.sandbox.market.markets import assets_for, deposits_for, like_binance, pairs_of, values_of
 from raftbook.extras.sandbox.market.prices import Playback, Prices
 from raftbook.extras.sandbox.market.quoting import units_of
 from raftbook.extras.sandbox.market.traders import TRADERS, Refills, Traders
+from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import CancelOrder, SetFees, SetStatus
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number, OrderStatus, TradingStatus

@@ -10,10 +10,10 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.extras.shards.gateway import ShardGateway
-from raftbook.serving.process.node_app import NodeApp
 from raftbook.extras.shards.map_file import GatewayFile
 from raftbook.extras.shards.shard_map import Shard, ShardMap
 from raftbook.extras.shards.shards import ShardUpstream
+from raftbook.serving.process.node_app import NodeApp
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 

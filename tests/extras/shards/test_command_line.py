@@ -9,9 +9,9 @@ from textual.widgets import DataTable, Static
 
 from cli.commands.operating.verify import advice_after
 from cli.common.diagnosis import advice, why_no_quorum
-from cli.display.errors import WrongUsageError
 from cli.common.dry_run import DryRun, in_words
 from cli.common.market_view import view_for
+from cli.display.errors import WrongUsageError
 from cli.extras.top.app import TopApp
 from cli.extras.top.source import Source
 from raftbook.formats.json import command_from_fields

@@ -11,8 +11,8 @@ from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
 from raftbook.client.transport.nodes import may_have_been_taken
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.security.signing import format_key
 from raftbook.extras.shards.shards import problem_from
+from raftbook.security.signing import format_key
 from tests.extras.shards.conftest import Link
 from tests.support.keyed_venue import ALICE
 from tests.support.long_reports import ORDERS, followed, sell_many, shorten_reports

@@ -16,11 +16,11 @@ from structlog.testing import capture_logs
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import ConfigError
-from raftbook.security.tls import client_context
 from raftbook.extras.shards.gateway import NAME, checked_address, make_server, reload, tls_of_gateway
-from raftbook.serving.process.node_app import NodeApp
 from raftbook.extras.shards.map_file import load_gateway_file, parse_gateway_file
 from raftbook.extras.shards.shards import ShardUpstream
+from raftbook.security.tls import client_context
+from raftbook.serving.process.node_app import NodeApp
 from tests.extras.shards.conftest import add_instruments
 from tests.support.certificates import make_certificates
 from tests.support.memory_node import MemoryNode, make_config
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from raftbook.security.tls import NodeTls
     from raftbook.extras.shards.gateway import ShardGateway
     from raftbook.extras.shards.map_file import GatewayFile
     from raftbook.extras.shards.shard_map import Shard
+    from raftbook.security.tls import NodeTls
 
 pytestmark = pytest.mark.system
 

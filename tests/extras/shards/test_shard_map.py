@@ -7,9 +7,9 @@ import pytest
 
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.errors import ConfigError, InvalidCommandError, ProblemError
-from raftbook.formats.json import fields_from_json
 from raftbook.extras.shards.map_file import load_gateway_file, parse_gateway_file
 from raftbook.extras.shards.shard_map import OrderName, Shard, ShardMap
+from raftbook.formats.json import fields_from_json
 
 MAP = ShardMap("test", [Shard("north", ("http://n:1",), ("ACME", "AJAX")), Shard("south", ("http://s:1",), ("BETA",))])
 

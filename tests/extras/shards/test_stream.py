@@ -14,9 +14,9 @@ from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.errors import ConfigError, ProblemError, UnreachableError
 from raftbook.extras.shards.gateway import ShardGateway
-from raftbook.serving.process.node_app import NodeApp
 from raftbook.extras.shards.map_file import GatewayFile
 from raftbook.extras.shards.shard_map import Shard, ShardMap
+from raftbook.serving.process.node_app import NodeApp
 from tests.client.two_nodes import NodeView
 from tests.extras.shards.conftest import SYMBOLS, add_instruments
 from tests.support.memory_node import MemoryNode, make_config

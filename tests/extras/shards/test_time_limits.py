@@ -17,14 +17,14 @@ import pytest
 from raftbook.client import batch_sender
 from raftbook.client.transport import authentication
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
-from raftbook.serving.forwarding import channel as visit
-from raftbook.serving.forwarding import upstream
-from raftbook.extras.shards.gateway import ShardGateway
-from raftbook.serving.process.node_app import NodeApp
+from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
 from raftbook.extras.shards import shards
+from raftbook.extras.shards.gateway import ShardGateway
 from raftbook.extras.shards.map_file import GatewayFile
 from raftbook.extras.shards.shard_map import Shard, ShardMap
-from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
+from raftbook.serving.forwarding import channel as visit
+from raftbook.serving.forwarding import upstream
+from raftbook.serving.process.node_app import NodeApp
 from tests.extras.shards.conftest import add_instruments
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order

@@ -11,8 +11,8 @@ from raftbook.extras.simulator.world.settings import founders_of
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.tiers import seeds
 from tests.extras.simulator.markets import acme_cluster
+from tests.tiers import seeds
 
 FOUNDERS = [AddNode(f"n{number}", f"n{number}:7000", f"n{number}:8000", is_voter=True) for number in (1, 2, 3)]
 

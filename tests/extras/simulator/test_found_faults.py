@@ -12,7 +12,6 @@ from raftbook.cluster.node.history_supply import ANSWER_TIMEOUT_S
 from raftbook.cluster.replication.network.messages import VoteRequest
 from raftbook.cluster.replication.sequencer import SequencerLimits
 from raftbook.cluster.replication.storage.log_segments import segment_name
-from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.extras.simulator.accident_checks import NOT_KNOWN, AccidentChecks
 from raftbook.extras.simulator.faults import Nemesis
 from raftbook.extras.simulator.final_checks import _end_of_gaps
@@ -24,6 +23,7 @@ from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.machine import CLUSTER_NAME
 from raftbook.extras.simulator.world.replay import InvariantError
 from raftbook.extras.simulator.world.settings import ClusterSettings, add_node, founders_of
+from raftbook.records.history.search.copies import PAGE_ITEMS
 from raftbook.vocabulary.commands import CancelAll, RaiseLevel, RemoveNode
 from raftbook.vocabulary.types import NEWEST_LEVEL, SessionType, Side
 from tests.engine.exchanges import limit

@@ -11,8 +11,8 @@ from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary.types import Side
 from tests.cluster.replication.test_raft_node import Recorder
 from tests.engine.exchanges import limit
-from tests.tiers import seeds
 from tests.extras.simulator.markets import acme_cluster
+from tests.tiers import seeds
 
 RAW_COMMAND = b"no command, and so refused by every node alike"
 

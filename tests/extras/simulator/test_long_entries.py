@@ -15,7 +15,7 @@ pytestmark = pytest.mark.interpreted
 
 @pytest.mark.parametrize("leader_dies", [False, True])
 def test_commands_that_do_not_fit_in_an_entry_run_later_once_and_in_order(monkeypatch, leader_dies):
-    for module in ("engine.state.state", "trials.simulation.oracle.naive_records"):
+    for module in ("engine.state.state", "extras.simulator.oracle.naive_records"):
         monkeypatch.setattr(f"raftbook.{module}.WorkLimits", lambda: WorkLimits(entry_events=3))
     with acme_cluster() as cluster:
         leader = cluster.settle()

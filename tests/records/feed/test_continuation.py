@@ -16,9 +16,9 @@ from raftbook.engine import Entry, Exchange, Run, Trade
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.market import public_trade_to_json
 from raftbook.records.feed import AccountOrders, Feed, MarketChannel
+from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.service.feeds import delivery
 from raftbook.serving.service.feeds.delivery import Bundle, Group
-from raftbook.serving.server.formats.frames import Encoding
 from raftbook.state_machine import StateMachine
 from tests.engine.dense_flow import ACCOUNTS, SYMBOLS, DenseFlow
 from tests.support.feed_watchers import BookWatcher, Level3Watcher, OrdersWatcher, TradesWatcher

@@ -8,10 +8,10 @@ from itertools import groupby
 
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK
 from raftbook.records.history.items import trade_id_of
+from raftbook.records.history.lookups import Find, FindCandles, FindFees
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import MoneyTerms, TermsCache
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.lookups import Find, FindCandles, FindFees
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Told
 from raftbook.vocabulary.codes import TRADE

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.engine.exchange import Exchange
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
 from raftbook.records.history.selection import items_of
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary.commands import Entry, Run
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.types import LIVE_STATUSES, NEWEST_LEVEL

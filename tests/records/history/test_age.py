@@ -9,17 +9,17 @@ from random import Random
 
 import pytest
 
+from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import HOUR_NS
 from raftbook.records.history import ledger, sections
 from raftbook.records.history.extent import Span
 from raftbook.records.history.ledger import Holdings
+from raftbook.records.history.lookups import Find, FindCameIn, FindCandles, FindFees, FindLedger, FindRoom, Room
 from raftbook.records.history.money.sums import came_in_by_account, fees_in
 from raftbook.records.history.money.terms import MoneyTerms, TermsCache
-from raftbook.records.history.lookups import Find, FindCameIn, FindCandles, FindFees, FindLedger, FindRoom, Room
 from raftbook.records.history.search.room import filling_of
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.gap_fill import Mending
-from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, Side, fine_units

@@ -14,6 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import without_details
 from raftbook.records.history import blocks as blocks_module
 from raftbook.records.history import sections
@@ -36,7 +37,6 @@ from raftbook.records.history.lookups import (
 )
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store
-from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Trade, TransferEvent

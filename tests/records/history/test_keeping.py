@@ -14,8 +14,8 @@ from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.proofs import Proof
 from raftbook.records.history.lookups import Find, Items
+from raftbook.records.history.proofs import Proof
 from raftbook.records.history.store import Store, open_to_read, read_extent
 from raftbook.records.history.worker.adopted import ADOPTED_NAME
 from raftbook.records.history.worker.messages import (

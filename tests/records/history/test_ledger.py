@@ -13,9 +13,9 @@ from raftbook.records.history import ledger, sections
 from raftbook.records.history import store as store_module
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
+from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
-from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
 from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import decompress
@@ -35,7 +36,6 @@ from raftbook.records.history.lookups import (
 )
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
-from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade

@@ -11,8 +11,8 @@ from raftbook.errors import StorageError
 from raftbook.records.history.blocks import compress, decompress, row_of_block
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK
 from raftbook.records.history.items import log_index_of
-from raftbook.records.history.proofs import Proof, write_proofs
 from raftbook.records.history.lookups import Items
+from raftbook.records.history.proofs import Proof, write_proofs
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.adopted import ADOPTED_NAME, with_adopted
 from raftbook.records.history.worker.messages import Missing

@@ -11,8 +11,8 @@ import raftbook
 from raftbook.errors import BusyError, ProblemError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.extent import Extent
-from raftbook.serving.service import trade_terms
 from raftbook.serving.server.formats import slices
+from raftbook.serving.service import trade_terms
 from tests.serving.api.conftest import open_market
 from tests.serving.api.test_venue import NEXT, enter, read
 from tests.support.contracts import CONTRACTS, RACE, trade

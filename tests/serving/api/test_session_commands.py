@@ -12,9 +12,9 @@ import pytest
 import raftbook
 from raftbook.client import documents
 from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.orders import OrderFileReader
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.json import command_from_json
-from raftbook.extras.files.orders import OrderFileReader
 from raftbook.vocabulary.command_bytes import encode_logged
 from raftbook.vocabulary.commands import SESSION_COMMANDS
 from tests.extras.binance.ws_client import open_ws

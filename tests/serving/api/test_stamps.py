@@ -12,11 +12,11 @@ from raftbook.engine.state.senders import SenderRow
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.binary.requests import encode_request, messages_of
-from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.batcher import PART
-from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_SENDERS, MAX_SENDERS_OF_CALLER, door_refusal
 from raftbook.serving.api.stream.requests import read_plain_command
 from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.service.batcher import PART
+from raftbook.serving.service.caller import Caller, Rules
+from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_SENDERS, MAX_SENDERS_OF_CALLER, door_refusal
 from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES
 from raftbook.vocabulary.commands import RaiseLevel, Tick
 from raftbook.vocabulary.records import KeyRecord

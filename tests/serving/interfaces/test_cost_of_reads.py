@@ -15,17 +15,17 @@ from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster import RankingConfig
 from raftbook.cluster.node.timers import Timers
-from raftbook.formats.json import command_from_json, dumps
-from raftbook.records.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
-from raftbook.extras.sandbox.memory.history import MemoryHistory
 from raftbook.extras.binance.handlers import list_reads
 from raftbook.extras.binance.handlers.requests import REQUESTS
+from raftbook.extras.sandbox.memory.history import MemoryHistory
+from raftbook.formats.json import command_from_json, dumps
+from raftbook.records.feed.channels import MARKET_CHANNELS, AccountBalances, AccountOrders, MarketChannel
 from raftbook.serving.api.http.endpoint import EndpointRoute
 from raftbook.serving.api.http.order_reads import NEXT_HEADER
 from raftbook.serving.server.formats import slices
 from raftbook.vocabulary.types import Role
-from tests.extras.binance.signing import Trader
 from tests.engine.script_commands import parse_command
+from tests.extras.binance.signing import Trader
 from tests.support.api_keys import creation_of, key_of
 from tests.support.large_reads import read_by_children
 from tests.support.memory_node import ORIGIN, MemoryNode, make_config

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
+from tests.engine.script_commands import parse_command
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader, done, refused
-from tests.engine.script_commands import parse_command
 from tests.support.fix_text import has
 from tests.support.fix_venue import Venue
 from tests.support.memory_node import MemoryNode

@@ -9,9 +9,9 @@ import pytest
 
 from raftbook.vocabulary.readers.long_reports import MOST_EVENTS
 from raftbook.vocabulary.types import WorkLimits
+from tests.engine.script_commands import parse_command
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader, done
-from tests.engine.script_commands import parse_command
 from tests.serving.interfaces.traders import V1_DOORS
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, config_with_keys, venue_of
 from tests.support.long_reports import KEPT, ORDERS, followed, sell_many, shorten_reports

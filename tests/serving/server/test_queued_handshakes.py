@@ -10,8 +10,8 @@ import pytest
 from raftbook.basics import listening
 from raftbook.basics.systems import has_hung_up
 from raftbook.cluster.config.cluster import LimitsConfig
-from raftbook.serving.server.server import BoundedServer
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
+from raftbook.serving.server.server import BoundedServer
 from tests.support.virtual_loop import VirtualLoop
 from tests.tiers import needs_linux
 

@@ -11,13 +11,13 @@ import pytest
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import BusyError
+from raftbook.extras.shards.service import ShardDesk
+from raftbook.serving.service.batcher import PART
 from raftbook.serving.service.caller import Rules
 from raftbook.serving.service.exchange_service import Client
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.batcher import PART
 from raftbook.serving.service.request import DeskRequest
-from raftbook.extras.shards.service import ShardDesk
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import ACME, limit

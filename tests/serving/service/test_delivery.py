@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from raftbook.records.feed import AccountOrders, MarketChannel, TapeChannel
-from raftbook.serving.service.feeds import delivery, empty_updates
-from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.server.formats import slices
 from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.service.feeds import delivery, empty_updates
+from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.vocabulary.commands import CancelAfter, Tick
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import ACME, limit

@@ -7,8 +7,8 @@ import pytest
 from raftbook.engine.state.senders import SenderRow
 from raftbook.errors import ProblemError
 from raftbook.serving.service import stamping
-from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.batcher import Reception
+from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.request import DeskRequest
 from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_DETAIL_BYTES, Stamping, door_refusal, with_refusals
 from raftbook.state_machine import StateMachine

@@ -7,8 +7,8 @@ import time
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Final
 
-from raftbook.formats.json import command_from_fields
 from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.formats.json import command_from_fields
 from tests.support.waiting import until
 from tests.system.chaos.packet_filter import delaying, losing
 from tests.system.chaos.removals import Removal

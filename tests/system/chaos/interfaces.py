@@ -14,10 +14,10 @@ from raftbook.client.session import DEFAULT_WAIT_S
 from raftbook.errors import ProblemError
 from raftbook.extras.fix.codec import kinds, orders, tags
 from raftbook.extras.fix.codec.codec import Message, Outgoing, outgoing
-from raftbook.formats.json import command_to_json
 from raftbook.extras.local_cluster.interfaces import NO_ANSWER, TIMEOUT_S, WAIT_S, Door, HttpDoor, note_failure
 from raftbook.extras.local_cluster.ledger import Attempt, DefiniteAnswer, Ledger
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
+from raftbook.formats.json import command_to_json
 from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
 from tests.system.chaos.fix_client import FixClient
 

@@ -15,14 +15,14 @@ from typing import Any, Final
 
 import msgspec
 
-from raftbook.formats.binary import ACCEPTED, INSTRUMENT, MAX_COMMANDS, MAX_WAIT_MS
-from raftbook.formats.binary.requests import encode_request
-from raftbook.extras.fix.codec.codec import SOH, framed, time_text
-from raftbook.vocabulary import encode_command
-from raftbook.vocabulary.commands import Command
 from raftbook.extras.bench.kit.load import BinanceWebSocket, BinaryWebSocket, WebSocket, binary_frames, client_frame
 from raftbook.extras.bench.kit.load import http_request as _request
 from raftbook.extras.bench.kit.measurement import BenchmarkFailedError
+from raftbook.extras.fix.codec.codec import SOH, framed, time_text
+from raftbook.formats.binary import ACCEPTED, INSTRUMENT, MAX_COMMANDS, MAX_WAIT_MS
+from raftbook.formats.binary.requests import encode_request
+from raftbook.vocabulary import encode_command
+from raftbook.vocabulary.commands import Command
 
 FILLING_CONNECTIONS: Final = 4
 _END_OF_HEAD: Final = b"\r\n\r\n"

@@ -28,13 +28,6 @@ import msgspec
 from raftbook.client.arguments import as_document
 from raftbook.cluster.offline.node_folder import where_zeros_begin
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
-from raftbook.formats.binary import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
-from raftbook.formats.binary.requests import encode_request, messages_of
-from raftbook.extras.fix.codec.codec import SOH, framed, time_text, written
-from raftbook.extras.fix.codec.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
-from raftbook.serving.server.client_frames import frame_bytes
-from raftbook.extras.simulator.workload import OrderFlow
-from raftbook.vocabulary import encode_command
 from raftbook.extras.bench.kit.measurement import (
     SEED,
     Bench,
@@ -44,7 +37,21 @@ from raftbook.extras.bench.kit.measurement import (
     percentiles,
     resting_orders,
 )
-from raftbook.extras.bench.kit.processes import DEADLINE_S, Node, cpu_seconds, history_cpu_seconds, in_process, until_at_rest
+from raftbook.extras.bench.kit.processes import (
+    DEADLINE_S,
+    Node,
+    cpu_seconds,
+    history_cpu_seconds,
+    in_process,
+    until_at_rest,
+)
+from raftbook.extras.fix.codec.codec import SOH, framed, time_text, written
+from raftbook.extras.fix.codec.orders import ORDER_TYPES, POST_ONLY, SIDES, TIMES_IN_FORCE
+from raftbook.extras.simulator.workload import OrderFlow
+from raftbook.formats.binary import ERROR, INSTRUMENT, REJECTED, SUBPROTOCOL
+from raftbook.formats.binary.requests import encode_request, messages_of
+from raftbook.serving.server.client_frames import frame_bytes
+from raftbook.vocabulary import encode_command
 
 PREFIX: Final = b"00000000-0000-0000-0000-"
 """The prefix of all client order ids. It makes them as long as UUIDs."""

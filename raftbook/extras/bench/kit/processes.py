@@ -21,10 +21,10 @@ from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import BinanceConfig, FixConfig, LimitsConfig
 from raftbook.engine import Command
+from raftbook.extras.bench.kit.measurement import BenchmarkFailedError
 from raftbook.extras.local_cluster.local_cluster import ACME, LocalCluster
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
-from raftbook.extras.bench.kit.measurement import BenchmarkFailedError
 
 DEADLINE_S: Final = 60.0
 _LOOK_S: Final = 0.04

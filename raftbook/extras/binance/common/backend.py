@@ -7,8 +7,6 @@ import asyncio
 from collections.abc import AsyncGenerator
 from weakref import WeakValueDictionary
 
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
 from raftbook.extras.binance.common.calls import Call, Request, Signer, Submit, rules_of
 from raftbook.extras.binance.common.decimals import decimals_in, with_decimals
 from raftbook.extras.binance.common.forms import check_forms
@@ -17,6 +15,8 @@ from raftbook.extras.binance.common.rate_limits import RateLimits
 from raftbook.extras.binance.common.time_unit import in_microseconds
 from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import JSON
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.types import Role
 
 

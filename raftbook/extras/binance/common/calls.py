@@ -14,12 +14,6 @@ from typing import Any, Final, NamedTuple, TypeVar, final
 import msgspec
 
 from raftbook.cluster.config.binance_rules import Rules, SymbolRules, cached_rules
-from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
-from raftbook.queries import State
-from raftbook.queries.venue import instruments_of
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.reads import Reads
 from raftbook.extras.binance.common.errors import (
     INVALID_SYMBOL,
     MALFORMED,
@@ -30,6 +24,12 @@ from raftbook.extras.binance.common.errors import (
 )
 from raftbook.extras.binance.common.rate_limits import RateLimits
 from raftbook.extras.binance.common.shapes import MILLISECOND_NS
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.queries import State
+from raftbook.queries.venue import instruments_of
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument

@@ -12,10 +12,10 @@ from typing import Any, Final
 import msgspec
 
 from raftbook.cluster.config.binance_rules import PRECISION
-from raftbook.queries import State
-from raftbook.queries.listings import pairs_by_decimals
 from raftbook.extras.binance.common.calls import is_in_capitals
 from raftbook.extras.binance.common.market_shapes import Kline
+from raftbook.queries import State
+from raftbook.queries.listings import pairs_by_decimals
 from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
 

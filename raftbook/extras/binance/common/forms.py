@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from raftbook.cluster.config.binance_rules import PRECISION, Rules
-from raftbook.market_data.candles import HOUR_NS
 from raftbook.extras.binance.common.calls import DECIMAL_FORM, WHOLE_FORM, Parameter, Request, read_time
 from raftbook.extras.binance.common.errors import BAD_COMBINATION, MALFORMED, TOO_PRECISE, BinanceError, Fault
+from raftbook.market_data.candles import HOUR_NS
 from raftbook.vocabulary.types import MAX_INTEGER
 
 _LEAST_STRATEGY_TYPE: Final = 1_000_000

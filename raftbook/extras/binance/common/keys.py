@@ -13,10 +13,6 @@ from base64 import b64decode, urlsafe_b64encode
 from hashlib import sha256
 from typing import Final
 
-from raftbook.security.hmac_secrets import is_signed, secret_of
-from raftbook.security.signing import verify_bytes
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
 from raftbook.extras.binance.common.calls import Signer, number, read_time, rules_of
 from raftbook.extras.binance.common.errors import (
     BAD_KEY,
@@ -30,6 +26,10 @@ from raftbook.extras.binance.common.errors import (
     WRONG_SIGNATURE,
     BinanceError,
 )
+from raftbook.security.hmac_secrets import is_signed, secret_of
+from raftbook.security.signing import verify_bytes
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIERS, KEY_ID_PATTERN, Role
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.formats.json import Json
 from raftbook.serving.service.order_pasts import KnownOrder
-from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, ListType
 

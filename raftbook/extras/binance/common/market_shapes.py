@@ -6,10 +6,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from raftbook.formats.json import Json, decimal_text
-from raftbook.formats.json.numbers import average_price
-from raftbook.market_data.aggregates import Aggregate
-from raftbook.market_data.candles import Candle, Interval
 from raftbook.extras.binance.common.shapes import (
     MILLISECOND_NS,
     PREVENTIONS,
@@ -17,6 +13,10 @@ from raftbook.extras.binance.common.shapes import (
     TRAILING_DELTAS,
     notional,
 )
+from raftbook.formats.json import Json, decimal_text
+from raftbook.formats.json.numbers import average_price
+from raftbook.market_data.aggregates import Aggregate
+from raftbook.market_data.candles import Candle, Interval
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (

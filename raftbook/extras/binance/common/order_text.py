@@ -14,9 +14,9 @@ from typing import Any, Final
 from librt.strings import BytesWriter
 from mypy_extensions import i64
 
+from raftbook.extras.binance.common import shapes
 from raftbook.formats.json import Json, dumps
 from raftbook.formats.json.pieces import escaped, write_decimal, write_whole
-from raftbook.extras.binance.common import shapes
 from raftbook.vocabulary.events import SET_BY_ENGINE, OrderState, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import Instrument

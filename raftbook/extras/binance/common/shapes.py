@@ -6,12 +6,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from raftbook.extras.binance.common.labels import echo_in
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import number_text
 from raftbook.queries.accounts import FeeRates
 from raftbook.records.history.items import PreventedMatch
 from raftbook.serving.service.order_pasts import KnownOrder, is_exit
-from raftbook.extras.binance.common.labels import echo_in
 from raftbook.vocabulary.codes import CANCELED, FILLED, INACTIVE, OPEN, UNTRIGGERED
 from raftbook.vocabulary.events import Event, OrderEvent, OrderState, Trade
 from raftbook.vocabulary.records import Instrument

@@ -6,20 +6,20 @@ import sys
 import zlib
 from typing import Final
 
-from raftbook.formats.json import Json, decimal_text
-from raftbook.formats.json.numbers import number_text
-from raftbook.queries.accounts import FeeRates, account_of, balances_of, fees_of
-from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of, progress_of
-from raftbook.records.history.lookups import TAKER, Find, Page
-from raftbook.serving.service.list_pasts import order_states
-from raftbook.serving.service.order_pasts import if_answered, last_change
 from raftbook.extras.binance.common import market_shapes, shapes
 from raftbook.extras.binance.common.calls import TIMEOUT_S, Call
 from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.extras.binance.handlers.market import find_trades, live_pairs, named_symbols, rows_of
 from raftbook.extras.binance.rules.listing import exchange_filters
+from raftbook.formats.json import Json, decimal_text
+from raftbook.formats.json.numbers import number_text
+from raftbook.queries.accounts import FeeRates, account_of, balances_of, fees_of
+from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of, progress_of
+from raftbook.records.history.lookups import TAKER, Find, Page
 from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.list_pasts import order_states
+from raftbook.serving.service.order_pasts import if_answered, last_change
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument

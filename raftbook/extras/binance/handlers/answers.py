@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftbook.errors import NotReadyError, OutcomeUnknownError
-from raftbook.formats.json import Json
-from raftbook.queries.orders import entered_terms, remembered_order
-from raftbook.queries.venue import instruments_of
-from raftbook.records.history.items import prevented_matches
-from raftbook.serving.service.list_pasts import best_known_lists
-from raftbook.serving.service.order_pasts import KnownOrder, best_known, known_orders
 from raftbook.extras.binance.common import list_shapes, shapes
 from raftbook.extras.binance.common.calls import Call
 from raftbook.extras.binance.common.errors import DUPLICATE, BinanceError
 from raftbook.extras.binance.common.keys import MOST_AHEAD_NS, WINDOW_NS, id_of_cancel
 from raftbook.extras.binance.handlers.account import fills
+from raftbook.formats.json import Json
+from raftbook.queries.orders import entered_terms, remembered_order
+from raftbook.queries.venue import instruments_of
+from raftbook.records.history.items import prevented_matches
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.list_pasts import best_known_lists
+from raftbook.serving.service.order_pasts import KnownOrder, best_known, known_orders
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument

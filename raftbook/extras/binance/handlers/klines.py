@@ -7,13 +7,13 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple
 
-from raftbook.market_data.candles import ALL_INTERVALS, HOUR_NS, MINUTE_NS, Candle, Interval, interval_in
-from raftbook.records.history.lookups import Candles, FindCandles
-from raftbook.serving.service.reads import Reads
 from raftbook.extras.binance.common.calls import TIMEOUT_S, Call, Parameter
 from raftbook.extras.binance.common.errors import INVALID_INTERVAL, BinanceError
 from raftbook.extras.binance.common.market_shapes import flat_candle, kline_of
+from raftbook.market_data.candles import ALL_INTERVALS, HOUR_NS, MINUTE_NS, Candle, Interval, interval_in
+from raftbook.records.history.lookups import Candles, FindCandles
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.reads import Reads
 
 _ZONE: Final = re.compile(r"([-+ ]?)([0-9]{1,2})(?::([0-5][0-9]))?", re.ASCII)
 """Matches a UTC offset. The sign may be a space, because a "+" that was not percent-encoded arrives as one."""

@@ -9,13 +9,6 @@ from typing import Final
 
 from msgspec import msgpack
 
-from raftbook.formats.json import Json
-from raftbook.queries.order_search import GLANCES_A_COPY, latest_list_id
-from raftbook.queries.orders import remembered_list
-from raftbook.queries.venue import instruments_of
-from raftbook.records.history.lookups import Find
-from raftbook.serving.service.list_pasts import best_known_lists, find_lists, known_lists, lists_ended
-from raftbook.serving.service.order_pasts import KnownOrder
 from raftbook.extras.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.extras.binance.common.errors import (
     BAD_COMBINATION,
@@ -26,7 +19,14 @@ from raftbook.extras.binance.common.errors import (
 )
 from raftbook.extras.binance.common.list_shapes import is_done, list_to_json, status_time
 from raftbook.extras.binance.handlers.order_reads import account_orders
+from raftbook.formats.json import Json
+from raftbook.queries.order_search import GLANCES_A_COPY, latest_list_id
+from raftbook.queries.orders import remembered_list
+from raftbook.queries.venue import instruments_of
+from raftbook.records.history.lookups import Find
 from raftbook.serving.server.formats.slices import Items, Packed
+from raftbook.serving.service.list_pasts import best_known_lists, find_lists, known_lists, lists_ended
+from raftbook.serving.service.order_pasts import KnownOrder
 from raftbook.vocabulary.event_bytes import decode_order
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, OrderStatus

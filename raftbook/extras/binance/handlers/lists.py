@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-from raftbook.formats.json import Json
-from raftbook.queries import State
-from raftbook.queries.markets import last_price_of
-from raftbook.queries.orders import remembered_order
 from raftbook.extras.binance.common import list_shapes, shapes
 from raftbook.extras.binance.common.calls import Call, Handler
 from raftbook.extras.binance.common.errors import (
@@ -28,6 +24,10 @@ from raftbook.extras.binance.handlers.new_lists import Form, Names, new_list
 from raftbook.extras.binance.handlers.order_reads import catch_up
 from raftbook.extras.binance.handlers.orders import execute, refusal_in, submit
 from raftbook.extras.binance.rules.orders import check_new
+from raftbook.formats.json import Json
+from raftbook.queries import State
+from raftbook.queries.markets import last_price_of
+from raftbook.queries.orders import remembered_order
 from raftbook.vocabulary.commands import CancelOrder, NewList, NewOrder
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Execution

@@ -5,23 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, Literal
 
-from raftbook.formats.json import Json, decimal_text
-from raftbook.market_data.aggregates import Aggregate, aggregates_of
-from raftbook.queries import State
-from raftbook.queries.listings import live_symbols, pair_symbols
-from raftbook.queries.markets import (
-    depth_of,
-    has_dropped_trades,
-    kept_trades,
-    last_price_of,
-    recent_trades,
-    status_of,
-    top_of_book,
-)
-from raftbook.queries.venue import assets_of, instruments_of
-from raftbook.records.history.lookups import Aggregates, Find, FindAggregates, FoundItem, Page
-from raftbook.serving.service.archived_trades import latest_trades
-from raftbook.serving.service.reads import Reads
 from raftbook.extras.binance.common import market_shapes
 from raftbook.extras.binance.common.calls import (
     TIMEOUT_S,
@@ -41,8 +24,25 @@ from raftbook.extras.binance.common.errors import (
 )
 from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.extras.binance.rules.listing import exchange_filters, with_rules
+from raftbook.formats.json import Json, decimal_text
+from raftbook.market_data.aggregates import Aggregate, aggregates_of
+from raftbook.queries import State
+from raftbook.queries.listings import live_symbols, pair_symbols
+from raftbook.queries.markets import (
+    depth_of,
+    has_dropped_trades,
+    kept_trades,
+    last_price_of,
+    recent_trades,
+    status_of,
+    top_of_book,
+)
+from raftbook.queries.venue import assets_of, instruments_of
+from raftbook.records.history.lookups import Aggregates, Find, FindAggregates, FoundItem, Page
 from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.archived_trades import latest_trades
+from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument

@@ -6,9 +6,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
-from raftbook.queries import State
-from raftbook.queries.markets import last_price_of
-from raftbook.queries.orders import refusal_of
 from raftbook.extras.binance.common.calls import Call
 from raftbook.extras.binance.common.errors import (
     BAD_COMBINATION,
@@ -25,6 +22,9 @@ from raftbook.extras.binance.common.keys import random_id
 from raftbook.extras.binance.common.labels import Echo, label_of
 from raftbook.extras.binance.common.shapes import PROFIT_TRIGGERS, TRAILING_DELTAS
 from raftbook.extras.binance.rules.orders import check_new
+from raftbook.queries import State
+from raftbook.queries.markets import last_price_of
+from raftbook.queries.orders import refusal_of
 from raftbook.vocabulary.commands import NO_QUANTITY, NewOrder
 from raftbook.vocabulary.types import PERCENT_DECIMALS, IfReached, Number, OrderType, Peg, Reason, Side, TimeInForce
 

@@ -8,11 +8,6 @@ from typing import Final, NamedTuple
 from msgspec import Raw
 
 from raftbook.errors import OutcomeUnknownError, RaftbookError
-from raftbook.formats.json import Json
-from raftbook.queries import State
-from raftbook.queries.orders import entered_terms, remembered_list, remembered_order
-from raftbook.serving.service.list_pasts import best_known_lists
-from raftbook.serving.service.order_pasts import KnownOrder
 from raftbook.extras.binance.common import list_shapes, shapes
 from raftbook.extras.binance.common.calls import Call
 from raftbook.extras.binance.common.decimals import decimals_in, with_decimals
@@ -44,7 +39,12 @@ from raftbook.extras.binance.handlers.orders import (
     read_cancel,
 )
 from raftbook.extras.binance.rules.orders import check_amendment, check_replacement
+from raftbook.formats.json import Json
+from raftbook.queries import State
+from raftbook.queries.orders import entered_terms, remembered_list, remembered_order
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.list_pasts import best_known_lists
+from raftbook.serving.service.order_pasts import KnownOrder
 from raftbook.vocabulary.commands import CancelAll, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import MassCanceled, OrderEvent, OrderState
 from raftbook.vocabulary.execution import Execution

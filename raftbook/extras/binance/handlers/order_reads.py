@@ -10,21 +10,6 @@ from itertools import islice
 
 from msgspec import msgpack
 
-from raftbook.formats.json import Json
-from raftbook.queries.order_search import Conditions, found_orders, search_size
-from raftbook.queries.orders import entered_terms, is_forgotten, remembered_order
-from raftbook.queries.venue import instruments_of
-from raftbook.records.history.items import PreventedMatch
-from raftbook.records.history.lookups import Find, FindEnds
-from raftbook.serving.service.order_pasts import (
-    Change,
-    KnownOrder,
-    best_known,
-    best_known_parts,
-    changes_of,
-    ended_orders,
-    known_orders,
-)
 from raftbook.extras.binance.common import shapes
 from raftbook.extras.binance.common.calls import TIMEOUT_S, Call, is_listed
 from raftbook.extras.binance.common.errors import (
@@ -36,7 +21,22 @@ from raftbook.extras.binance.common.errors import (
     BinanceError,
     Fault,
 )
+from raftbook.formats.json import Json
+from raftbook.queries.order_search import Conditions, found_orders, search_size
+from raftbook.queries.orders import entered_terms, is_forgotten, remembered_order
+from raftbook.queries.venue import instruments_of
+from raftbook.records.history.items import PreventedMatch
+from raftbook.records.history.lookups import Find, FindEnds
 from raftbook.serving.server.formats.slices import Items, Packed
+from raftbook.serving.service.order_pasts import (
+    Change,
+    KnownOrder,
+    best_known,
+    best_known_parts,
+    changes_of,
+    ended_orders,
+    known_orders,
+)
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderEvent, OrderState
 from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus

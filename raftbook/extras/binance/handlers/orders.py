@@ -8,9 +8,6 @@ from typing import Final, final
 from msgspec import Raw
 
 from raftbook.errors import OutcomeUnknownError
-from raftbook.formats.json import Json, dumps
-from raftbook.queries import State
-from raftbook.queries.orders import entered_terms, remembered_order, symbol_of_order
 from raftbook.extras.binance.common import shapes
 from raftbook.extras.binance.common.calls import TIMEOUT_S, Call
 from raftbook.extras.binance.common.errors import (
@@ -33,6 +30,9 @@ from raftbook.extras.binance.handlers.answers import (
 )
 from raftbook.extras.binance.handlers.new_orders import OF_MATCHING, Kind, check_order, new_order
 from raftbook.extras.binance.handlers.order_reads import is_named
+from raftbook.formats.json import Json, dumps
+from raftbook.queries import State
+from raftbook.queries.orders import entered_terms, remembered_order, symbol_of_order
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Rejection
 from raftbook.vocabulary.execution import Execution, Report

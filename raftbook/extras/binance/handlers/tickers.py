@@ -10,20 +10,20 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from raftbook.extras.binance.common.calls import TIMEOUT_S, Call, Parameter
+from raftbook.extras.binance.common.errors import MALFORMED, TOO_MANY_SYMBOLS, BinanceError
+from raftbook.extras.binance.common.market_shapes import change_to_json, flat_candle, window_to_json
+from raftbook.extras.binance.common.shapes import MILLISECOND_NS
+from raftbook.extras.binance.handlers.market import Write, best_prices, named_symbols
 from raftbook.formats.json import Json, decimal_text
 from raftbook.formats.json.numbers import average_price
 from raftbook.market_data.candles import CANDLE_INTERVALS, HOUR_NS, MINUTE_NS, Candle, interval_in
 from raftbook.queries.markets import has_dropped_trades, last_price_of, recent_trades
 from raftbook.queries.venue import instruments_of
 from raftbook.records.history.lookups import FindWindows, Windows
+from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.serving.service.archived_trades import latest_trades
 from raftbook.serving.service.reads import Reads
-from raftbook.extras.binance.common.calls import TIMEOUT_S, Call, Parameter
-from raftbook.extras.binance.common.errors import MALFORMED, TOO_MANY_SYMBOLS, BinanceError
-from raftbook.extras.binance.common.market_shapes import change_to_json, flat_candle, window_to_json
-from raftbook.extras.binance.common.shapes import MILLISECOND_NS
-from raftbook.extras.binance.handlers.market import Write, best_prices, named_symbols
-from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import DAY_NS
 

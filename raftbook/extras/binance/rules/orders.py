@@ -7,13 +7,13 @@ from fractions import Fraction
 from typing import Final
 
 from raftbook.cluster.config.binance_rules import Rules, SymbolRules
+from raftbook.extras.binance.common import shapes
+from raftbook.extras.binance.common.errors import INVALID_ORDER, INVALID_PREVENTION, BinanceError, Fault
+from raftbook.extras.binance.rules.filters import Counts, Terms, broken_by_counts, broken_by_terms
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import last_price_of, levels_of
 from raftbook.queries.order_search import Conditions, found_orders
-from raftbook.extras.binance.common import shapes
-from raftbook.extras.binance.common.errors import INVALID_ORDER, INVALID_PREVENTION, BinanceError, Fault
-from raftbook.extras.binance.rules.filters import Counts, Terms, broken_by_counts, broken_by_terms
 from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.records import Instrument

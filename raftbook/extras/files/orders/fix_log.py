@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.orders.lines import Fields, Line, LineFormat
 from raftbook.extras.fix.codec import kinds
 from raftbook.extras.fix.codec.codec import DATA_TAGS, SOH, FieldError, GarbledError, Message, parse
 from raftbook.extras.fix.codec.fields import OF_ASSETS
@@ -28,7 +29,6 @@ from raftbook.extras.fix.codec.orders import (
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.formats.json.typed.spellings import value_of
 from raftbook.formats.json.views import command_to_json
-from raftbook.extras.files.orders.lines import Fields, Line, LineFormat
 from raftbook.vocabulary.commands import NewList, NewOrder, ReplaceOrder
 
 _BEGIN: Final = b"8=FIX"

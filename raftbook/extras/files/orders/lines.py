@@ -10,13 +10,13 @@ from typing import Final, NamedTuple, TypeAlias
 import msgspec
 
 from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.orders.lookalikes import lookalike_in
 from raftbook.extras.fix.codec.fields import problem_with_assets
 from raftbook.formats.json import fields_from_json
 from raftbook.formats.json.commands import decided_fields
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, decimal_text
 from raftbook.formats.json.repeated_fields import repeated_field
-from raftbook.extras.files.orders.lookalikes import lookalike_in
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
 Fields: TypeAlias = Mapping[str, object]

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.spellings import field_named
 from raftbook.extras.files.orders.columns import plain_name
 from raftbook.extras.files.orders.rows import DELIMITERS
+from raftbook.formats.json.typed.spellings import field_named
 
 TIME_NAMES: Final = (
     "localtimestamp",  # Tardis sorts its rows by this one.

@@ -6,8 +6,6 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final
 
-from raftbook.formats.json.typed.spellings import NUMBERS, column_named, field_named, is_word_of
-from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 from raftbook.extras.files.orders.columns import (
     ID_NAME,
     NOT_ENOUGH,
@@ -22,6 +20,8 @@ from raftbook.extras.files.orders.columns import (
     proposal,
 )
 from raftbook.extras.files.orders.past import holds_times
+from raftbook.formats.json.typed.spellings import NUMBERS, column_named, field_named, is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 
 WORDS: Final = Words(
     "order ord",

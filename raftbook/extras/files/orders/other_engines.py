@@ -6,11 +6,11 @@ import re
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.spellings import NUMBERS, is_word_of, value_of
-from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 from raftbook.extras.files.orders.order_columns import AT_MARKET
 from raftbook.extras.files.orders.own_orders import CHANGES
 from raftbook.extras.files.orders.rows import ERROR_TEXT, Row
+from raftbook.formats.json.typed.spellings import NUMBERS, is_word_of, value_of
+from raftbook.formats.json.typed.typed_numbers import is_number, read_number
 
 _NO_FREE_TEXT: Final = NUMBERS.union(
     ("op", "symbol", "account", "side", "order_type", "time_in_force"), ("timestamp", "ts", "time", "date")

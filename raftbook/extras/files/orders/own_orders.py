@@ -10,9 +10,9 @@ import msgspec
 
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.spellings import field_named, value_of
 from raftbook.extras.files.orders.lines import JsonLines, Line, id_of_line
 from raftbook.extras.files.orders.rows import Row
+from raftbook.formats.json.typed.spellings import field_named, value_of
 
 IDS: Final = ("order_id", "client_order_id")
 CHANGES: Final = ("cancel", "replace")

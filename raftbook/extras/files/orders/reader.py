@@ -12,9 +12,6 @@ from typing import Final
 import msgspec
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json import KeptConditions, command_from_json
-from raftbook.formats.json.typed.spellings import NUMBERS, is_word_of
-from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.extras.files.orders.columns import named_columns
 from raftbook.extras.files.orders.fix_log import FixLog, is_fix
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, JsonLines, Line, LineSplitter, objects_of
@@ -34,6 +31,9 @@ from raftbook.extras.files.orders.rows import (
 )
 from raftbook.extras.files.orders.tables import Table
 from raftbook.extras.files.orders.unpacking import Unpacker, check_size, may_be_workbook
+from raftbook.formats.json import KeptConditions, command_from_json
+from raftbook.formats.json.typed.spellings import NUMBERS, is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number
 
 _WHITE_SPACE: Final = b" \t\r\n"
 _FEWEST_CELLS: Final = 3

@@ -10,8 +10,8 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple
 
-from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS
 from raftbook.extras.files.orders.rows import Row
+from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS
 
 _SIGN: Final = f"[{CURRENCY_SIGNS} ]*"
 _NUMBER: Final = re.compile(rf"{_SIGN}[0-9]+(\.[0-9]+)?{_SIGN}")

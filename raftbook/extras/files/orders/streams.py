@@ -7,10 +7,10 @@ from io import BufferedReader
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json import Admit, command_from_json
-from raftbook.formats.json.decimals import Decimals
 from raftbook.extras.files.orders.lines import Line
 from raftbook.extras.files.orders.reader import OrderFileReader
+from raftbook.formats.json import Admit, command_from_json
+from raftbook.formats.json.decimals import Decimals
 from raftbook.vocabulary.commands import Command
 
 CHUNK_BYTES: Final = 1 << 16

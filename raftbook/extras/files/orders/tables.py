@@ -14,12 +14,6 @@ from typing import Final
 
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.fields import DEFAULT_ACCOUNT
-from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS
-from raftbook.formats.json.typed.iso_times import parse_time
-from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
-from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, is_number, shown_mark, split_units
-from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure, split_name
 from raftbook.extras.files.orders.columns import SKIP, Named, options, places_named, plain_name, read_as
 from raftbook.extras.files.orders.lines import Line, command_line
 from raftbook.extras.files.orders.market_data import (
@@ -56,6 +50,12 @@ from raftbook.extras.files.orders.rows import (
     skipped,
 )
 from raftbook.extras.files.orders.split_numbers import SplitNumbers
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS
+from raftbook.formats.json.typed.iso_times import parse_time
+from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
+from raftbook.formats.json.typed.typed_numbers import CURRENCY_SIGNS, doubt_about, is_number, shown_mark, split_units
+from raftbook.formats.json.typed.units import are_alike, is_currency, is_measure, split_name
 
 _STATE_OF_ORDER: Final = frozenset({"filledquantity", "leavesquantity", "visiblequantity", "notional", "status"})
 """Columns in which `raftbook orders -o csv` shows the state of an order. A new order has none of them."""

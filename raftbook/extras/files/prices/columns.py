@@ -10,8 +10,6 @@ from typing import Final, NamedTuple
 from anyascii import anyascii
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json.typed.typed_numbers import is_number, read_number
-from raftbook.formats.json.typed.units import split_name
 from raftbook.extras.files.orders.columns import (
     ID_NAME,
     SKIP,
@@ -30,6 +28,8 @@ from raftbook.extras.files.orders.past import holds_times
 from raftbook.extras.files.orders.rows import MOST_ROWS_BEFORE_NAMES
 from raftbook.extras.files.prices.batches import Batch, FaultError, text_of, unknown_form
 from raftbook.extras.files.prices.times import is_time_of_day, looks_like_time, serial_number
+from raftbook.formats.json.typed.typed_numbers import is_number, read_number
+from raftbook.formats.json.typed.units import split_name
 
 CANDLE: Final = ("open", "high", "low", "close")
 _SYMBOL_NAMES: Final = ("symbol", "pair", "ticker", "instrument", "productid")

@@ -8,13 +8,13 @@ from itertools import pairwise
 from math import log
 from typing import Final
 
-from raftbook.formats.json.typed.spellings import is_word_of
-from raftbook.formats.json.typed.typed_numbers import is_number
 from raftbook.extras.files.orders.columns import SKIP, options, plain_name
 from raftbook.extras.files.orders.order_columns import WORDS
 from raftbook.extras.files.prices.batches import Batch, FaultError, shown, text_of
 from raftbook.extras.files.prices.columns import BOOLEANS, ONLY, Columns
 from raftbook.extras.files.prices.times import is_time_of_day, looks_like_time, plain_times
+from raftbook.formats.json.typed.spellings import is_word_of
+from raftbook.formats.json.typed.typed_numbers import is_number
 
 _DAY_S: Final = 86_400
 _MOST_HOURS: Final = 25

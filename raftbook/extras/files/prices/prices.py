@@ -10,12 +10,12 @@ from itertools import chain
 from math import isfinite
 from typing import Any, Final
 
-from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, read_number, shown_mark, split_units
-from raftbook.formats.json.typed.units import is_currency
 from raftbook.extras.files.orders.lookalikes import lookalike_in
 from raftbook.extras.files.orders.rows import ERROR_TEXT
 from raftbook.extras.files.prices.batches import Batch, shown, text_of
 from raftbook.extras.files.prices.columns import Columns
+from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, read_number, shown_mark, split_units
+from raftbook.formats.json.typed.units import is_currency
 
 _TRUE_DIGITS: Final = 12
 """The significant digits that are kept. Further ones are float noise."""

@@ -15,9 +15,9 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from anyascii import anyascii
 
-from raftbook.formats.json.typed.typed_numbers import read_number, split_units
 from raftbook.extras.files.prices.batches import shown, text_of
 from raftbook.extras.files.prices.day_or_month import full_year, has_day_first, has_year_first
+from raftbook.formats.json.typed.typed_numbers import read_number, split_units
 
 _EARLIEST_S: Final = 3e8
 """The earliest accepted Unix time, in 1979. It keeps the date 202105191200 from being read as milliseconds (1976)."""

@@ -22,8 +22,6 @@ from raftbook.extras.fix.codec import kinds, tags
 from raftbook.extras.fix.codec.codec import Message
 from raftbook.extras.fix.codec.echoes import short_label
 from raftbook.extras.fix.codec.orders import CHANGE_KINDS, ORDER_KINDS, OrderRequest
-from raftbook.queries.kept_session import KeptSession, find_session, may_create_session, most_unsent_reports
-from raftbook.queries.venue import feature_level_of
 from raftbook.extras.fix.protocol.executions import is_execution
 from raftbook.extras.fix.protocol.logon import Logon, Purpose
 from raftbook.extras.fix.protocol.market import security_lists
@@ -34,6 +32,8 @@ from raftbook.extras.fix.protocol.service import Log, Reject
 from raftbook.extras.fix.protocol.session import Now, Session, too_low
 from raftbook.extras.fix.protocol.status import COMPLETED_TAGS, Completion, MassStatus, order_status, with_order
 from raftbook.extras.fix.protocol.steps import Steps
+from raftbook.queries.kept_session import KeptSession, find_session, may_create_session, most_unsent_reports
+from raftbook.queries.venue import feature_level_of
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import (
     OF_NEW_ORDERS,

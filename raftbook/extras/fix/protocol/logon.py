@@ -9,7 +9,7 @@ from typing import Final
 
 from raftbook.extras.fix.codec import tags
 from raftbook.extras.fix.codec.codec import VERSION, WRONG_COMP_ID, WRONG_VALUE, FieldError, Message
-from raftbook.vocabulary.types import DROP_COPY_SUFFIX, IDENTIFIER_PATTERN, Role
+from raftbook.vocabulary.types import DROP_COPY_SUFFIX, Role, account_of_fix_sender
 
 MAX_HEARTBEAT_S: Final = 3_600
 
@@ -52,16 +52,14 @@ def purpose_of(target: str, comp_id: str) -> Purpose | None:
     return next((purpose for purpose in Purpose if target == comp_id + purpose.value), None)
 
 
-def account_of(sender: str) -> str | None:
-    """Returns the account in a SenderCompID, or None unless it is ACCOUNT or ACCOUNT@NAME."""
-    parts = sender.split("@", 1)
-    return parts[0] if all(map(IDENTIFIER_PATTERN.fullmatch, parts)) else None
-
-
 def read_logon(message: Message, comp_id: str) -> Logon:
     """Parses and checks a Logon. Raises FieldError."""
     sender, target = message.name(tags.SENDER_COMP_ID), message.name(tags.TARGET_COMP_ID)
-    number, purpose, account = message.whole(tags.MSG_SEQ_NUM), purpose_of(target, comp_id), account_of(sender)
+    number, purpose, account = (
+        message.whole(tags.MSG_SEQ_NUM),
+        purpose_of(target, comp_id),
+        account_of_fix_sender(sender),
+    )
     if message.version != VERSION:
         raise FieldError(tags.BEGIN_STRING, WRONG_VALUE, f"must be {VERSION}")
     if purpose is None:

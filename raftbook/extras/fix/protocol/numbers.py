@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import Final
 
 from raftbook.extras.fix.codec.codec import Numbered
-from raftbook.queries.kept_session import KeptSession, reports_of_a_mark
-from raftbook.queries.venue import instruments_of
 from raftbook.extras.fix.protocol.reports import Reports
 from raftbook.extras.fix.protocol.service import Log, ReportsLostError
 from raftbook.extras.fix.protocol.session import Session
 from raftbook.extras.fix.protocol.steps import Steps
+from raftbook.queries.kept_session import KeptSession, reports_of_a_mark
+from raftbook.queries.venue import instruments_of
 from raftbook.vocabulary.commands import SessionMark
 from raftbook.vocabulary.types import MOST_OWN_MESSAGES
 

@@ -23,8 +23,6 @@ from raftbook.extras.fix.codec.codec import (
     written,
 )
 from raftbook.extras.fix.codec.echoes import LABEL_PREFIX, Routes, fields_in, label_of
-from raftbook.formats.json.numbers import decimal_text
-from raftbook.queries.kept_session import KeptSession
 from raftbook.extras.fix.protocol.executions import (
     OTHER,
     REJECTED,
@@ -43,6 +41,8 @@ from raftbook.extras.fix.protocol.executions import (
 from raftbook.extras.fix.protocol.notes import label_in, read_note
 from raftbook.extras.fix.protocol.requests import Named, Refusal
 from raftbook.extras.fix.protocol.service import Reject
+from raftbook.formats.json.numbers import decimal_text
+from raftbook.queries.kept_session import KeptSession
 from raftbook.vocabulary.command_bytes import decode_command
 from raftbook.vocabulary.commands import CancelAll, CorrectTrade, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import decode_report, encode_plain

@@ -10,16 +10,16 @@ from raftbook.extras.fix.codec.codec import Field, Message, Outgoing, time_text
 from raftbook.extras.fix.codec.echoes import route_back, short_label
 from raftbook.extras.fix.codec.fields import problem_with_assets
 from raftbook.extras.fix.codec.orders import OrderRequest
+from raftbook.extras.fix.protocol.executions import standing
+from raftbook.extras.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
+from raftbook.extras.fix.protocol.requests import Named, Refusal, refusal_of
+from raftbook.extras.fix.protocol.service import Log
 from raftbook.formats.json.numbers import decimal_text
 from raftbook.queries import State
 from raftbook.queries.kept_session import KeptSession, current_name_of, order_named, session_by_id, taken_back_of
 from raftbook.queries.order_search import Conditions, found_orders, search_size
 from raftbook.queries.orders import remembered_order
 from raftbook.queries.venue import instruments_of, progress_of
-from raftbook.extras.fix.protocol.executions import standing
-from raftbook.extras.fix.protocol.reports import Reports, id_and_status, no_order_report, status_report
-from raftbook.extras.fix.protocol.requests import Named, Refusal, refusal_of
-from raftbook.extras.fix.protocol.service import Log
 from raftbook.vocabulary.commands import CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState

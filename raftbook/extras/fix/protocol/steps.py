@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from raftbook.queries.kept_session import last_executed_of
 from raftbook.extras.fix.protocol.service import Log
+from raftbook.queries.kept_session import last_executed_of
 from raftbook.vocabulary.commands import Command, SessionCommand, SessionRequest, SessionStep
 
 LateStep = Callable[[], SessionCommand]

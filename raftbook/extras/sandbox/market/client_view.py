@@ -7,8 +7,8 @@ from fractions import Fraction
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftbook.engine.trading.limits import instrument_of
-from raftbook.formats.json import command_from_fields
 from raftbook.extras.sandbox.market.quoting import LEVEL_DOLLARS, SIGN, allowed_quantity
+from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Side, TradingStatus

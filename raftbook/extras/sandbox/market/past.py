@@ -12,12 +12,12 @@ from random import Random
 from typing import Final
 
 from raftbook.engine.exchange import Exchange
-from raftbook.market_data.candles import Candle
-from raftbook.market_data.minutes import Minutes
 from raftbook.extras.sandbox.market.markets import Pair, Values
 from raftbook.extras.sandbox.market.prices import Prices
 from raftbook.extras.sandbox.market.quoting import step_towards, units_of
 from raftbook.extras.sandbox.market.traders import Traders
+from raftbook.market_data.candles import Candle
+from raftbook.market_data.minutes import Minutes
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.types import Side
 

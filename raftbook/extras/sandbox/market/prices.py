@@ -13,8 +13,8 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftbook.errors import ProblemError
-from raftbook.formats.json import decimal_text
 from raftbook.extras.sandbox.market.markets import CURRENCIES, Pair, Values, fit_values
+from raftbook.formats.json import decimal_text
 from raftbook.vocabulary.commands import AddInstrument
 
 _DAILY_MOVE: Final = 0.025

@@ -12,7 +12,6 @@ from typing import Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import ProblemError
-from raftbook.formats.json import decimal_text
 from raftbook.extras.sandbox.market.markets import Values, deposits_for
 from raftbook.extras.sandbox.market.quoting import (
     LEVEL_DOLLARS,
@@ -25,6 +24,7 @@ from raftbook.extras.sandbox.market.quoting import (
     step_towards,
     units_of,
 )
+from raftbook.formats.json import decimal_text
 from raftbook.vocabulary.commands import CancelOrder, Command, SetCredit, SetFees, SetLimits, Transfer
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade

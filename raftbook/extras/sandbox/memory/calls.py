@@ -14,17 +14,17 @@ from starlette.types import ASGIApp, Message, Scope
 from raftbook.errors import RaftbookError
 from raftbook.extras.sandbox.memory.service import MemoryService
 from raftbook.security.signing import STREAM_TARGET
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.http_callers import admit
-from raftbook.serving.api.routes import Router, door_of_node
 from raftbook.serving.api.http.endpoint import Copy, EndpointRoute, Handler, HttpAnswer, Reading
 from raftbook.serving.api.reading.query import Query
+from raftbook.serving.api.routes import Router, door_of_node
 from raftbook.serving.server.conversation import IS_HANDSHAKE, Begin
 from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 from raftbook.serving.server.formats.slices import pieces_of
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.http_callers import admit
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamps import Stamp

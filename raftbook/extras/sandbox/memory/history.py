@@ -7,8 +7,8 @@ from functools import partial
 from typing import Final, TypeVar
 
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.lookups import Query
+from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.selection import items_of

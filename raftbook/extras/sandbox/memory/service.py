@@ -22,9 +22,9 @@ from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.errors import NotEnabledError, NotHeldError, TransferRefusedError
+from raftbook.extras.sandbox.memory.history import MemoryHistory
 from raftbook.notary.notes import KEY_BYTES, Signer
 from raftbook.records.feed import Feed
-from raftbook.extras.sandbox.memory.history import MemoryHistory
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import (

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftbook.errors import ProblemError
+from raftbook.extras.binance.common.errors import UNKNOWN_ORDER, BinanceError, fault_of
 from raftbook.extras.sandbox.faults import ERRORS, Fault
 from raftbook.extras.sandbox.nodes.limits import banned, too_much_weight
-from raftbook.extras.binance.common.errors import UNKNOWN_ORDER, BinanceError, fault_of
 
 _RETRY_AFTER_S: Final = 1.0
 _PROBLEMS: Final = {

@@ -15,15 +15,15 @@ from websockets.frames import Frame
 from websockets.protocol import Protocol, Side
 
 from raftbook.errors import RaftbookError
+from raftbook.extras.binance.common.errors import BinanceError
+from raftbook.extras.binance.websocket import Message
+from raftbook.extras.binance.ws_api import OWN_REQUESTS, ApiSession
+from raftbook.extras.binance.ws_requests import REQUESTS_BY_NAME, method_of
 from raftbook.extras.sandbox.faults import Fault, Visitor
 from raftbook.extras.sandbox.nodes.accounts import accounts_in, open_accounts, with_account_names
 from raftbook.extras.sandbox.nodes.answers import REFUSING, error_for, lagging
 from raftbook.extras.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.extras.sandbox.nodes.service import SandboxService, clock_ahead_ns
-from raftbook.extras.binance.common.errors import BinanceError
-from raftbook.extras.binance.websocket import Message
-from raftbook.extras.binance.ws_api import OWN_REQUESTS, ApiSession
-from raftbook.extras.binance.ws_requests import REQUESTS_BY_NAME, method_of
 from raftbook.serving.server.conversation import TRY_AGAIN_LATER, Begin, Socket
 from raftbook.serving.server.formats.frames import text_frame
 

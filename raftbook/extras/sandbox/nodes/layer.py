@@ -15,6 +15,10 @@ from starlette.responses import HTMLResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError, RaftbookError
+from raftbook.extras.binance import api as binance
+from raftbook.extras.binance import ws_api
+from raftbook.extras.binance.common.errors import UNSUPPORTED, BinanceError
+from raftbook.extras.binance.http_api import refusal
 from raftbook.extras.sandbox.faults import READS, Fault, Visitor
 from raftbook.extras.sandbox.hosts import DERIVATIVE_HOSTS, HOSTS, SPOT_HOSTS
 from raftbook.extras.sandbox.link import Link
@@ -25,10 +29,6 @@ from raftbook.extras.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.extras.sandbox.nodes.conversation import FaultySocket, SandboxConversation, Setting
 from raftbook.extras.sandbox.nodes.limits import BinanceLimits
 from raftbook.extras.sandbox.nodes.service import SandboxService, clock_ahead_ns
-from raftbook.extras.binance import api as binance
-from raftbook.extras.binance import ws_api
-from raftbook.extras.binance.common.errors import UNSUPPORTED, BinanceError
-from raftbook.extras.binance.http_api import refusal
 from raftbook.serving.server.conversation import (
     GOING_AWAY,
     POLICY_VIOLATION,

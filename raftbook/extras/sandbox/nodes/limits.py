@@ -6,12 +6,12 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
-from raftbook.formats.json import Json
-from raftbook.extras.sandbox.market.rate_limits import WEIGHT, Limit
-from raftbook.extras.sandbox.weights import CONNECTION_WEIGHT, FREE_IF_DONE, weight_of
-from raftbook.serving.service.caller import Caller
 from raftbook.extras.binance.common.errors import BinanceError, Fault
 from raftbook.extras.binance.common.rate_limits import limit_json, without_counts
+from raftbook.extras.sandbox.market.rate_limits import WEIGHT, Limit
+from raftbook.extras.sandbox.weights import CONNECTION_WEIGHT, FREE_IF_DONE, weight_of
+from raftbook.formats.json import Json
+from raftbook.serving.service.caller import Caller
 from raftbook.vocabulary.events import Trade
 
 REFUSALS_UNTIL_BAN: Final = 10

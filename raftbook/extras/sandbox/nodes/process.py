@@ -22,8 +22,9 @@ from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.errors import NoQuorumError
-from raftbook.formats.json import decimal_text
-from raftbook.formats.json.numbers import price_text
+from raftbook.extras.binance.api import binance_door
+from raftbook.extras.fix.acceptor import FixDoor
+from raftbook.extras.local_cluster import peer_routes
 from raftbook.extras.sandbox.faults import Fault
 from raftbook.extras.sandbox.link import Link
 from raftbook.extras.sandbox.market.markets import Values
@@ -35,14 +36,13 @@ from raftbook.extras.sandbox.nodes.layer import Layer
 from raftbook.extras.sandbox.nodes.limits import BinanceLimits
 from raftbook.extras.sandbox.nodes.service import WAIT_S, SandboxService
 from raftbook.extras.sandbox.nodes.steering import steering_door
+from raftbook.formats.json import decimal_text
+from raftbook.formats.json.numbers import price_text
 from raftbook.security.logs import configure_logs
-from raftbook.extras.binance.api import binance_door
-from raftbook.extras.fix.acceptor import FixDoor
 from raftbook.serving.process.node import halt_on_unhandled
 from raftbook.serving.process.node_app import NodeApp, open_fix_door
 from raftbook.serving.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.serving.server.server import BoundedServer
-from raftbook.extras.local_cluster import peer_routes
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.records import Instrument

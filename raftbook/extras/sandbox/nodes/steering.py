@@ -15,9 +15,9 @@ from starlette.routing import Route
 
 from raftbook.basics.systems import KILL
 from raftbook.errors import ProblemError
-from raftbook.formats.json import dumps
 from raftbook.extras.sandbox.faults import KINDS, MOST_SECONDS, Fault
 from raftbook.extras.sandbox.link import Link
+from raftbook.formats.json import dumps
 from raftbook.serving.api.routes import Router
 from raftbook.serving.server.entrance import Door
 from raftbook.serving.server.formats.bodies import read_body

@@ -6,13 +6,13 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Final
 
+from raftbook.extras.binance.common.calls import END_TIME, FLAG, NUMBER, START_TIME, TEXT, Call, Request, up_to
+from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.formats.json import Json, decimal_text
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import last_price_of
 from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.queries.worth import priced_symbols
-from raftbook.extras.binance.common.calls import END_TIME, FLAG, NUMBER, START_TIME, TEXT, Call, Request, up_to
-from raftbook.extras.binance.common.shapes import MILLISECOND_NS
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 from raftbook.vocabulary.types import Number, Role, TransferType
 

@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from msgspec import Raw
 
-from raftbook.tape.records import Added, Copied, Lowered, Record, Sequence, traded
 from raftbook.extras.simulator.oracle.naive_limits import NaiveLimits
+from raftbook.tape.records import Added, Copied, Lowered, Record, Sequence, traded
 from raftbook.vocabulary.commands import FROZEN_FIELDS, CorrectTrade, NewList, NewOrder
 from raftbook.vocabulary.event_bytes import encode_event, encode_plain
 from raftbook.vocabulary.events import (

@@ -20,12 +20,12 @@ from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo
 from raftbook.cluster.replication.storage.write_ahead_log import inspect
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import RaftbookError
-from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
+from raftbook.extras.simulator.world.machine import Machine
 from raftbook.records.history.lookups import Items
+from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.worker.messages import Frames, Missing, Told, decode_from_node
 from raftbook.records.history.worker.process import HistoryProcess
 from raftbook.state_machine import StateMachine
-from raftbook.extras.simulator.world.machine import Machine
 
 
 class SimulatedHistory(HistoryKeeper):

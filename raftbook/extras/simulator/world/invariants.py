@@ -49,12 +49,12 @@ from raftbook.cluster.replication.network.messages import (
 )
 from raftbook.engine.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
-from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.selection import items_of
 from raftbook.extras.simulator.world.machine import MAX_CLOCK_ERROR_NS, Machine
 from raftbook.extras.simulator.world.raft_rules import RaftRules
 from raftbook.extras.simulator.world.replay import Decided, InvariantError, replay, require
 from raftbook.extras.simulator.world.surroundings import Surroundings
+from raftbook.records.history.items import CHANGES_LEVEL
+from raftbook.records.history.selection import items_of
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult, Execution

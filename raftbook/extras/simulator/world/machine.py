@@ -17,11 +17,11 @@ from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Hell
 from raftbook.cluster.replication.ordered_log import LogStatus, StateReplica
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
-from raftbook.records.feed import Feed
-from raftbook.state_machine import StateMachine
 from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.extras.simulator.world.scheduler import Scheduler
 from raftbook.extras.simulator.world.settings import ClusterSettings
+from raftbook.records.feed import Feed
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import NEWEST_LEVEL
 

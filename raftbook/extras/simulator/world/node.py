@@ -21,7 +21,6 @@ from raftbook.cluster.replication.network.messages import Hello, Message, Releas
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import BusyError, ProtocolError, RaftbookError, StorageError
-from raftbook.serving.service.stamping import Stamping
 from raftbook.extras.simulator.world.disk import PowerLossError
 from raftbook.extras.simulator.world.event_loop import ProcessLoop
 from raftbook.extras.simulator.world.history import SimulatedHistory, SimulatedReplay, StoredMachine
@@ -40,6 +39,7 @@ from raftbook.extras.simulator.world.process import (
 from raftbook.extras.simulator.world.replay import InvariantError
 from raftbook.extras.simulator.world.settings import add_node
 from raftbook.extras.simulator.world.surroundings import Surroundings
+from raftbook.serving.service.stamping import Stamping
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import Command, SessionStep
 from raftbook.vocabulary.stamp_bytes import DoorRefusal

@@ -20,11 +20,11 @@ from raftbook.cluster.replication.network.transport import REFUSED_KEPT_S
 from raftbook.cluster.replication.ordered_log import ReplicatedState, StateReplica
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.errors import LevelUnknownError, StateDivergedError, StorageError
-from raftbook.state_machine import StateMachine
 from raftbook.extras.simulator.world.disk import PowerLossError
 from raftbook.extras.simulator.world.invariants import Invariants
 from raftbook.extras.simulator.world.machine import Machine
 from raftbook.extras.simulator.world.network import SimulatedNetwork
+from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import RaiseLevel

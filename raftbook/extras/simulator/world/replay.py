@@ -16,11 +16,11 @@ from msgspec.structs import replace
 
 from raftbook.engine import Event, Exchange, Execution, Rejection
 from raftbook.errors import TapeError
+from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
+from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import encode_books
-from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
-from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import decode_command, decode_entry
 from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS, Entry, LoggedCommand, Run, SessionRequest

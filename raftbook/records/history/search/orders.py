@@ -11,7 +11,6 @@ from typing import Final
 from raftbook.records.history.blocks import block_of_order, next_first_order, read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import ACCEPTED, MARK_BEGINS, Head, head_of
-from raftbook.records.history.postings import orders_changed_by
 from raftbook.records.history.lookups import (
     Acceptances,
     Find,
@@ -22,6 +21,7 @@ from raftbook.records.history.lookups import (
     FoundItem,
     Page,
 )
+from raftbook.records.history.postings import orders_changed_by
 from raftbook.records.history.search.filters import ends_in, fills_in
 from raftbook.records.history.search.scan import Steps, needles_of, pieces_of_order
 from raftbook.records.history.sections import HistoryBlocks, blocks_of_order

@@ -9,6 +9,7 @@ from typing import Final, TypeVar
 
 from raftbook.records.history.blocks import block_at, block_of_order, read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
+from raftbook.records.history.lookups import Find
 from raftbook.records.history.postings import (
     ANYBODY,
     LISTS,
@@ -19,7 +20,6 @@ from raftbook.records.history.postings import (
     class_of_ends,
     name_key,
 )
-from raftbook.records.history.lookups import Find
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_of_order, blocks_with
 from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import encode_plain

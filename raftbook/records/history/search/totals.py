@@ -10,9 +10,9 @@ from raftbook.records.history.blocks import read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.folding import ALL_TRANSFERS, add_transfers, is_folded
 from raftbook.records.history.items import place_of
+from raftbook.records.history.lookups import Find, FindCameIn, Totals
 from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
 from raftbook.records.history.postings import ADJUSTED, add_money
-from raftbook.records.history.lookups import Find, FindCameIn, Totals
 from raftbook.records.history.retained_totals import SUMS, are_whole, removed_sums
 from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with, split_by_sections, sums_in

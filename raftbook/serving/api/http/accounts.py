@@ -20,10 +20,6 @@ from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of, q
 from raftbook.queries.worth import Medians, Prices, Worth, account_worth, assets_of_account, held_by, priced_symbols
 from raftbook.records.feed import Feed
 from raftbook.records.feed.accounts import accounts_with_money
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.report_warnings import KnownAccounts
-from raftbook.serving.service.wrong_names import meant_by
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http.answers import FeeAccount
 from raftbook.serving.api.http.deposits import Deposits
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
@@ -32,6 +28,10 @@ from raftbook.serving.api.reading.query import ACCOUNT, ASSET, Query, settle_rea
 from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import PART, SMALL_READING, Items
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.report_warnings import KnownAccounts
+from raftbook.serving.service.wrong_names import meant_by
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import FEE_DECIMALS
 

@@ -16,9 +16,6 @@ from raftbook.queries.sessions import session_counts
 from raftbook.queries.venue import api_keys_of, feature_level_of, venue_limits_of
 from raftbook.security.client_addresses import TrustedProxies
 from raftbook.security.hmac_secrets import secret_of
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.node import Node
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import answers, problem_codes
 from raftbook.serving.api.http.endpoint import Endpoint, Handlers, HttpAnswer, check_no_body, read_endpoint
 from raftbook.serving.api.http.node_headers import DRAINING
@@ -34,6 +31,9 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.node import Node
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.types import Role
 
 _TAG: Final = "Cluster"

@@ -13,12 +13,6 @@ from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import Json
 from raftbook.formats.json.documents import Report
 from raftbook.formats.json.views import refused_report
-from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.report_warnings import ReportWarnings
-from raftbook.serving.service.stamping import with_refusals
-from raftbook.serving.service.wrong_names import checked_cancel
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import MANY, Endpoint, EndpointRoute, HttpAnswer
 from raftbook.serving.api.http.idempotency import MissingIds
@@ -39,6 +33,12 @@ from raftbook.serving.api.reading.query import (
     read_stamp,
 )
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.report_warnings import ReportWarnings
+from raftbook.serving.service.stamping import with_refusals
+from raftbook.serving.service.wrong_names import checked_cancel
 from raftbook.vocabulary import execution
 from raftbook.vocabulary.commands import COMMANDS, OF_NEW_ORDERS, OF_TRADERS
 from raftbook.vocabulary.readers.encoded_orders import Submission

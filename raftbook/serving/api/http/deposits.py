@@ -9,10 +9,10 @@ from typing import Final
 
 from raftbook.errors import NotReadyError
 from raftbook.queries.venue import last_move_of, transfers_of
-from raftbook.records.history.money.sums import came_in_by_account, parts_of
 from raftbook.records.history.lookups import FindCameIn, Totals
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.records.history.money.sums import came_in_by_account, parts_of
 from raftbook.serving.server.formats.slices import LARGEST_COPY
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.types import TransferType, fine_units
 
 WAIT_S: Final = 0.25

@@ -18,8 +18,6 @@ from starlette.routing import Route
 from raftbook.errors import ProblemError
 from raftbook.security.authentication import token_of, unauthenticated
 from raftbook.security.join_tokens import PREFIX as JOIN_PREFIX
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.http_callers import caller_of, desk_of, keep_caller
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.problem_codes import Codes
 from raftbook.serving.api.reading.body import has_no_fields
@@ -31,6 +29,8 @@ from raftbook.serving.server.formats.media_types import CBOR, JSON, accepted_med
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER, malformed
 from raftbook.serving.server.formats.responses import response_of, streamed_response
 from raftbook.serving.server.formats.slices import pieces_of
+from raftbook.serving.service.http_callers import caller_of, desk_of, keep_caller
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.types import Role
 
 MANY: Final = "commands"

@@ -13,11 +13,11 @@ from raftbook.errors import ProblemError
 from raftbook.formats.json import Json, documents
 from raftbook.queries import State
 from raftbook.queries.sessions import SessionStatus, risks_of, sessions_of
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import Endpoint, Handlers, HttpAnswer, check_no_body, read_endpoint
 from raftbook.serving.api.reading.query import ACCOUNT, READ_WAIT_S, TRUE, Query, flag_parameter, settle_read
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.http_callers import caller_of
 from raftbook.vocabulary.types import DROP_COPY_SUFFIX, Role, SessionAction, SessionType
 
 _TAG: Final = "FIX sessions"

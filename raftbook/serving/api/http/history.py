@@ -20,7 +20,6 @@ from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
 from raftbook.records.history.ledger import Line
-from raftbook.records.history.money.movements import fee_of
 from raftbook.records.history.lookups import (
     CLOSES,
     TAKER,
@@ -35,11 +34,7 @@ from raftbook.records.history.lookups import (
     Page,
     Stretch,
 )
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.order_pasts import holdings_of
-from raftbook.serving.service.reads import Reads
-from raftbook.serving.service.http_callers import caller_of
+from raftbook.records.history.money.movements import fee_of
 from raftbook.serving.api.http import answers
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.http.problem_codes import OTHER_HISTORY
@@ -56,6 +51,11 @@ from raftbook.serving.api.reading.query import (
 )
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.order_pasts import holdings_of
+from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.types import MAX_INTEGER, Cause, Side

@@ -9,8 +9,8 @@ from typing import Final
 from starlette.requests import Request
 
 from raftbook.formats.json import Json, value_of_field
-from raftbook.serving.service.request import random_client_order_id
 from raftbook.serving.server.formats.headers import header_of
+from raftbook.serving.service.request import random_client_order_id
 
 _ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
 

@@ -33,9 +33,6 @@ from raftbook.queries.venue import instruments_of, progress_of
 from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
 from raftbook.records.history.lookups import Candles, Days, Find, FindCandles, FindDays, Page
-from raftbook.serving.service.archived_trades import latest_trades
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http.endpoint import Copy, Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.api.http.history import COMPLETE_HEADER, HEADERS, listed_trade, trade_document
 from raftbook.serving.api.http.listings import FILTERS, filters_of, reader_of, size_of
@@ -51,6 +48,9 @@ from raftbook.serving.api.reading.query import (
 )
 from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.archived_trades import latest_trades
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.state_machine import StateMachine
 from raftbook.time_zones import has_other_offsets
 from raftbook.vocabulary.records import Instrument

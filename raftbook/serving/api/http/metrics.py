@@ -17,11 +17,11 @@ from starlette.responses import Response
 
 from raftbook.formats.json.documents import ClusterReason, MarketReason
 from raftbook.security.tls import NodeTls
-from raftbook.serving.service.feeds.delivery import FeedFigures
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http.endpoint import Endpoint
 from raftbook.serving.api.reading.query import Query
 from raftbook.serving.server.formats.slices import PART
+from raftbook.serving.service.feeds.delivery import FeedFigures
+from raftbook.serving.service.http_callers import caller_of
 
 TEXT: Final = "text/plain"
 OF_ALL_ACCOUNTS: Final = ("raftbook_deposited",)

@@ -18,10 +18,10 @@ from raftbook.security.signing import (
     NODE_HEADER,
     STAMPS_HEADER,
 )
-from raftbook.serving.service.exchange_service import Desk
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
+from raftbook.serving.service.exchange_service import Desk
 
 CROWDED_SHARE: Final = 0.01
 """A node reports itself as crowded if its WebSocket connections exceed this fraction of `max_connections`.

@@ -20,9 +20,6 @@ from raftbook.queries import State
 from raftbook.queries.order_search import Conditions, found_orders, is_first_page, search_size
 from raftbook.queries.orders import earlier_fees_of, latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
-from raftbook.serving.service.disclosure import may_read
-from raftbook.serving.service.report_warnings import later_warning
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import Endpoint, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.http.history import (
@@ -52,6 +49,9 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.server.formats import slices
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
+from raftbook.serving.service.disclosure import may_read
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.report_warnings import later_warning
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.execution import Report

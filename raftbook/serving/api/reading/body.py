@@ -24,14 +24,14 @@ from raftbook.formats.json import (
 )
 from raftbook.formats.json.commands import MAX_COMMAND_JSON_BYTES, Source, json_from_fields
 from raftbook.formats.json.repeated_fields import repeated_field
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.request import random_client_order_id
-from raftbook.serving.service.http_callers import caller_of, desk_of
 from raftbook.serving.api.reading.query import ACCEPT_HISTORY_LOSS, TRUE, Query
 from raftbook.serving.server.formats.bodies import read_body
 from raftbook.serving.server.formats.media_types import CBOR, body_media_type
 from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.http_callers import caller_of, desk_of
+from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.request import random_client_order_id
 from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
 from raftbook.vocabulary.commands import Command
 

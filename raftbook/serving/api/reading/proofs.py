@@ -10,9 +10,9 @@ from starlette.types import Scope
 
 from raftbook.security.authentication import SignedClaim, claim_of, token_of
 from raftbook.security.signing import STREAM_TARGET
-from raftbook.serving.service.keys import Keys
 from raftbook.serving.server.formats.bodies import read_body
 from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.service.keys import Keys
 from raftbook.vocabulary.records import KeyRecord
 
 

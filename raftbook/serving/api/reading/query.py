@@ -13,9 +13,9 @@ from raftbook.formats.json.fields import MAX_VALID_FOR_S, expected_of
 from raftbook.formats.json.typed.iso_times import LEAST_TIME, parse_bound
 from raftbook.queries.listings import check_listed
 from raftbook.queries.venue import assets_of
+from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.on_node import NodeDesk
 from raftbook.serving.service.request import SUBMISSION_WAIT_S
-from raftbook.serving.server.formats.problems import malformed
 from raftbook.vocabulary.fields import alternatives, pattern_of
 from raftbook.vocabulary.stamps import STAMP_FORM, STAMP_PATTERN, Stamp, parse_stamp
 from raftbook.vocabulary.types import (

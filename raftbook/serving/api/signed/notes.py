@@ -14,12 +14,12 @@ from raftbook.notary.handovers import Handover, with_chain
 from raftbook.notary.notes import Note, Signer
 from raftbook.notary.voters import Voters
 from raftbook.queries.venue import feature_level_of, voters_of
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.node import Node
 from raftbook.serving.api.http.endpoint import Endpoint, Handlers, read_endpoint
 from raftbook.serving.api.http.problem_codes import Codes, merged
 from raftbook.serving.api.reading.query import PATH_PARAMETERS, Parameter, Query, settle_read
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
+from raftbook.serving.service.node import Node
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.types import SIGNING_LEVEL
 
 TEXT: Final = "text/plain"

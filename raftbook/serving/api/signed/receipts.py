@@ -21,13 +21,13 @@ from raftbook.queries.venue import assets_of, progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import place_of, trade_id_of
 from raftbook.records.history.lookups import Balances, Find, FindBalances, FindExtent, Page
-from raftbook.serving.service.order_pasts import holdings_of
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.history import OF_ACCOUNT, fill_document
 from raftbook.serving.api.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.api.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.order_pasts import holdings_of
 
 AHEAD_NS: Final = 1_000_000_000
 """How far `before` may be ahead of log time. Within this margin the node waits; beyond it, the request is refused."""

@@ -14,9 +14,6 @@ from starlette.responses import Response
 
 from raftbook.cluster.replication.network.messages import MOST_QUERY_LENGTH, SigningAnswer, SigningQuestion
 from raftbook.errors import NotReadyError, ProblemError, RaftbookError
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.node import Node
-from raftbook.serving.service.http_callers import caller_of, keep_caller
 from raftbook.serving.api.http.endpoint import EndpointRoute, Handler, handlers_of
 from raftbook.serving.api.reading.query import READ_PARAMETERS, Parameter, Query, by_name
 from raftbook.serving.api.signed.notes import VOTER, SigningHandlers
@@ -27,6 +24,9 @@ from raftbook.serving.server.formats.problems import (
     problem_response,
     unexpected,
 )
+from raftbook.serving.service.http_callers import caller_of, keep_caller
+from raftbook.serving.service.node import Node
+from raftbook.serving.service.on_node import NodeDesk
 
 _PASSED_HEADERS: Final = ("Content-Type", "Retry-After", "WWW-Authenticate", LOG_INDEX_HEADER)
 _LATER_S: Final = 5.0

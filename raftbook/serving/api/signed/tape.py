@@ -15,11 +15,11 @@ from raftbook.errors import NotEnabledError, NotHeldError, NotReadyError
 from raftbook.notary.checkpoints import checkpoint_text, dated_lines, digest_text
 from raftbook.queries.markets import public_books, public_books_size
 from raftbook.queries.venue import feature_level_of
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import answers
 from raftbook.serving.api.http.endpoint import HttpAnswer, read_endpoint
 from raftbook.serving.api.reading.query import TRUE, Parameter, Query, flag_parameter, integer_parameter
 from raftbook.serving.api.signed.notes import SigningHandlers, signed_endpoint
+from raftbook.serving.service.http_callers import caller_of
 from raftbook.tape.blocks import TREES_KEPT, Blocks, split_hashes
 from raftbook.vocabulary.types import ARCHIVE_LEVEL, SECOND_NS
 

@@ -9,14 +9,14 @@ from typing import Final, final
 from librt.strings import BytesWriter
 from msgspec import Raw
 
-from raftbook.serving.service.exchange_service import Visit
+from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
+from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.exchange_service import Visit
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.report_warnings import REASONS_WITH_WARNINGS
 from raftbook.serving.service.request import DeskRequest
 from raftbook.serving.service.stamping import final_problem
-from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
-from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.event_bytes import reason_at

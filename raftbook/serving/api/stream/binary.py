@@ -17,15 +17,15 @@ from raftbook.formats.json import command_to_json
 from raftbook.formats.json.admission import swapped_exits
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.views import omitted_to_json
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import Visit
-from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest
-from raftbook.serving.service.stamping import door_refusal, final_problem
 from raftbook.serving.api.stream.answers import may_have_warning
 from raftbook.serving.server.formats.frames import binary_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.exchange_service import Visit
+from raftbook.serving.service.feeds.outlet import Outlet
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest
+from raftbook.serving.service.stamping import door_refusal, final_problem
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, NewList
 from raftbook.vocabulary.execution import Execution, Report

@@ -14,11 +14,11 @@ from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import RaftbookError
 from raftbook.notary.notes import Note
 from raftbook.notary.voters import Voters
-from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.node import Node
 from raftbook.serving.api.signed.tape import DATED_PATH, TapeHandlers
 from raftbook.serving.api.stream.cluster_watch import WATCHERS_PER_ITERATION
 from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.service.feeds.outlet import Outlet
+from raftbook.serving.service.node import Node
 from raftbook.vocabulary.types import SECOND_NS
 
 WAIT_S: Final = 0.4

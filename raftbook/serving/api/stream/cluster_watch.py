@@ -6,11 +6,11 @@ import asyncio
 from functools import cache
 from typing import Final
 
+from raftbook.serving.api.http.cluster import cluster_document
+from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.node import Node
-from raftbook.serving.api.http.cluster import cluster_document
-from raftbook.serving.server.formats.frames import Encoding
 
 INTERVAL_S: Final = 0.8
 """The interval between messages. It is below one second, after which a web page starts to poll."""

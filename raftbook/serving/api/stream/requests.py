@@ -33,7 +33,6 @@ from raftbook.records.feed import (
     TapeChannel,
 )
 from raftbook.records.feed.channels import MARKET_CHANNELS
-from raftbook.serving.service.request import DeskRequest, random_client_order_id
 from raftbook.serving.api.reading.body import fields_from_cbor
 from raftbook.serving.api.reading.query import (
     ACCOUNT,
@@ -50,6 +49,7 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.api.stream.answers import CborId
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import malformed
+from raftbook.serving.service.request import DeskRequest, random_client_order_id
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.stamps import Stamp
 

@@ -17,13 +17,6 @@ from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import Json
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.market import AT_ONCE_HEADER, FILLS_HEADER, JSON_ANSWERS_HEADER
-from raftbook.serving.service.caller import NO_KEY, Caller
-from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Desk, Place, SubscriptionOptions
-from raftbook.serving.service.on_node import NodeDesk, NodeVisit
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest
-from raftbook.serving.service.stamping import door_refusal
-from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.session import Session
 from raftbook.serving.api.reading.proofs import key_in_fields, key_in_headers
 from raftbook.serving.api.stream.answers import write_answers
 from raftbook.serving.api.stream.binary import BinaryOrderEntry
@@ -47,6 +40,13 @@ from raftbook.serving.server.conversation import Socket, Upgrade, is_handshake
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.headers import list_header_of
 from raftbook.serving.server.formats.problems import malformed, problem_json, problem_of, problem_response, unexpected
+from raftbook.serving.service.caller import NO_KEY, Caller
+from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Desk, Place, SubscriptionOptions
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeDesk, NodeVisit
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest
+from raftbook.serving.service.session import Session
+from raftbook.serving.service.stamping import door_refusal
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, read_submission

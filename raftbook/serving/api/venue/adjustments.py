@@ -24,8 +24,6 @@ from raftbook.queries.listings import answer_symbols, chosen_questions
 from raftbook.queries.markets import Ticker, result_of, ticker_of
 from raftbook.queries.rehearsal import rehearse
 from raftbook.queries.venue import instruments_of
-from raftbook.serving.service.report_warnings import ReportWarnings
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import MANY, Copy, Endpoint, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.http.history import CURSOR_HEADER, SORT
@@ -47,6 +45,8 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.report_warnings import ReportWarnings
 from raftbook.vocabulary.commands import (
     COMMANDS,
     AddNode,

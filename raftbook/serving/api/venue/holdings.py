@@ -28,10 +28,8 @@ from raftbook.queries.accounts import (
 )
 from raftbook.queries.contracts import Positions, ruled_out_position
 from raftbook.queries.venue import assets_of
-from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.lookups import FindFees, Totals
-from raftbook.serving.service.report_warnings import KnownAccounts
-from raftbook.serving.service.http_callers import caller_of
+from raftbook.records.history.money.sums import fees_in
 from raftbook.serving.api.http.accounts import of_all_accounts
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.api.reading.query import (
@@ -46,6 +44,8 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.api.venue.pages import CURSOR, NEXT_PAGE, SLICE_NAMES, first_names, next_page
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.report_warnings import KnownAccounts
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, PositionRecord
 from raftbook.vocabulary.types import Role, fine_units
 

@@ -25,16 +25,16 @@ from raftbook.queries.listings import live_symbols
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.lookups import FindExtent, FindRoom, Room
 from raftbook.records.history.search.room import filling_of
-from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.node import Node
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http.cluster import cluster_document
 from raftbook.serving.api.http.endpoint import Handlers, Reading, read_endpoint
 from raftbook.serving.api.http.market import needs_of_markets, with_needs_of_markets
 from raftbook.serving.api.reading.query import Query, settle_read
 from raftbook.serving.server.figures import ServerFigures
 from raftbook.serving.server.formats.media_types import JSON
+from raftbook.serving.service.caller import Caller
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.node import Node
+from raftbook.serving.service.on_node import NodeDesk
 
 CONDITION_PATH: Final = "/condition"
 """A path that only peers request, through signed/relay.py. The answer is a Condition as a JSON object."""

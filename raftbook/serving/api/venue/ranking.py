@@ -1,9 +1,7 @@
-"""Endpoints that rank all accounts, and that parse a roster for the operator's page."""
+"""The endpoint that ranks all accounts."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Iterable
 from itertools import filterfalse
 from typing import Final, Literal
 
@@ -12,17 +10,15 @@ from starlette.requests import Request
 
 from raftbook.errors import ProblemError
 from raftbook.formats.json.documents import Ranking
-from raftbook.formats.json.numbers import number_text, parse_number, price_text
+from raftbook.formats.json.numbers import parse_number, price_text
 from raftbook.formats.json.typed.iso_times import parse_bound
 from raftbook.queries import State
-from raftbook.queries.accounts import balances_of
 from raftbook.queries.listings import check_listed, live_contracts
-from raftbook.queries.venue import api_keys_of, assets_of, fee_accounts_of, instruments_of
+from raftbook.queries.ranking import Valuation
+from raftbook.queries.venue import fee_accounts_of, instruments_of
 from raftbook.queries.worth import Held, held_by
 from raftbook.records.history.items import decode_transfer
 from raftbook.records.history.lookups import Find, Page
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.accounts import (
     IN_ASSET,
@@ -33,8 +29,7 @@ from raftbook.serving.api.http.accounts import (
     of_all_accounts,
 )
 from raftbook.serving.api.http.deposits import came_in_at
-from raftbook.serving.api.http.endpoint import Endpoint, Handlers, HttpAnswer, Reading, read_endpoint
-from raftbook.serving.api.reading.body import read_document
+from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.api.reading.query import (
     TRUE,
     Parameter,
@@ -43,17 +38,13 @@ from raftbook.serving.api.reading.query import (
     settle_read,
     time_parameter,
 )
-from raftbook.extras.classroom.owners import KnownKey, Owners
-from raftbook.extras.classroom.people import REFERENCE_PREFIX, Person, Roster, check_owners, mark_done
-from raftbook.queries.ranking import Valuation
-from raftbook.extras.classroom.reader import RosterFile, read_roster_apart
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
-from raftbook.vocabulary.events import TransferEvent
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.on_node import NodeDesk
 from raftbook.vocabulary.fields import pattern_of
-from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN, Role, TransferType
+from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN, Role
 
-_TAG: Final = "Accounts"
 _SETTLED: Final = flag_parameter("settled", "Count a contract only when it is settled. Until then, it counts at cost.")
 _WITHOUT: Final = Parameter(
     "without",
@@ -72,7 +63,6 @@ _PRICE: Final = Parameter(
     "Use these prices instead of those of the trades, such as `ACME=50,BETA=7.5`. Each is in its market's quote asset.",
     expectation="MARKET=PRICE, such as ACME=50; at most 100, with commas between them",
 )
-_TRANSFERS_PER_PAGE: Final = 500
 _HISTORY_WAIT_S: Final = 5.0
 _IS_OFF: Final = (
     "the ranking is off, since it shows what others have; use an admin key, or start the nodes with `enabled = true` "
@@ -84,10 +74,9 @@ _NEEDS_ALL_ACCOUNTS: Final = (
 )
 
 
-class GroupHandlers(Handlers):
+class RankingHandlers(Handlers):
     def __init__(self, desk: NodeDesk) -> None:
         super().__init__(desk)
-        self._one_reader = asyncio.Lock()
         self._pricing = Pricing(desk)
 
     @read_endpoint(
@@ -95,7 +84,7 @@ class GroupHandlers(Handlers):
         Ranking,
         query=(IN_ASSET, _SETTLED, _WITHOUT, _SINCE, _PRICE),
         problems={**problem_codes.RANKING_OFF, **problem_codes.UNKNOWN_SYMBOL},
-        tag=_TAG,
+        tag="Accounts",
     )
     async def ranking(self, request: Request, query: Query) -> Reading:
         """The value and the profit of each account, the best first. Fee accounts are left out.
@@ -178,67 +167,6 @@ class GroupHandlers(Handlers):
             return None if page.complete_from else set()
         came_in = await came_in_at(self._desk, up_to, _HISTORY_WAIT_S)
         return None if came_in is None else set(came_in)
-
-    @Endpoint(
-        "POST",
-        "/v1/roster",
-        (Roster,),
-        _TAG,
-        body=RosterFile,
-        example={"file": "bmFtZQpBZGEK", "deposits": [], "naming": "names"},
-        problems=(problem_codes.WITH_BODY, problem_codes.READING),
-        role=Role.ADMIN,
-    )
-    async def read_roster(self, request: Request, _: Query) -> HttpAnswer:
-        """Reads a roster, and returns the account and the deposits of each person. This changes and stores nothing.
-
-        In JSON, `file` is in base64. The caller then creates a key for each person, named `key_name`. It submits these
-        keys, and the deposits that are not marked `is_done`. The roster is refused if one of its accounts belongs to
-        somebody else.
-        """
-        given = await read_document(request, self._desk.limits, RosterFile)
-        await self._desk.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
-        assets = {name: asset.decimals for name, asset in assets_of(self._reads.state).items()}
-        earlier: dict[tuple[str, str], str] = {}
-
-        def add(transfer: TransferEvent) -> None:
-            if transfer.op is TransferType.DEPOSIT and transfer.reference.startswith(REFERENCE_PREFIX):
-                earlier[transfer.account, transfer.reference] = number_text(transfer.amount)
-
-        is_complete = await self._each_transfer(add, self._reads.state.index)
-        imported = _owners(self._reads.state, [], earlier).imported
-        async with self._one_reader:
-            roster = await read_roster_apart(given, assets, imported)
-        if roster.to_hash:
-            return HttpAnswer({"people": [], "notes": [], "to_hash": roster.to_hash}, None)
-        check_owners(roster, _owners(self._reads.state, roster.people, earlier), used_accounts=given.used_accounts)
-        mark_done(roster, earlier, is_complete=is_complete)
-        kind = {} if given.hashes is None else {"has_pseudonyms": roster.has_pseudonyms}
-        return HttpAnswer({"people": Items(roster.people, msgspec.to_builtins), "notes": roster.notes, **kind}, None)
-
-    async def _each_transfer(self, take: Callable[[TransferEvent], None], log_index: int) -> bool:
-        """Calls `take` for each transfer up to `log_index`. Returns whether the history has all of them."""
-        question, is_complete = Find("transfers", _TRANSFERS_PER_PAGE, newest_first=False), True
-        while True:
-            page = await self._reads.history.ask(question, Page, timeout_s=_HISTORY_WAIT_S)
-            is_complete &= page.complete_from == 0
-            for answer in page.answers:
-                transfer = decode_transfer(answer.item)
-                if transfer.log_index > log_index:
-                    return is_complete
-                take(transfer)
-            if page.cursor is None:
-                return is_complete
-            question = msgspec.structs.replace(question, cursor=page.cursor)
-
-
-def _owners(state: State, people: list[Person], paid: Iterable[tuple[str, str]]) -> Owners:
-    keys = (
-        KnownKey(key.key_id, key.name, key.role is Role.TRADE, key.accounts, key.revoked_at is not None)
-        for key in api_keys_of(state).values()
-    )
-    funded = (person.account for person in people if balances_of(state, person.account))
-    return Owners(fee_accounts_of(state), keys, funded, paid)
 
 
 def _named_prices(state: State, text: str | None) -> dict[str, int]:

@@ -36,14 +36,14 @@ from raftbook.records.feed import AccountBalances, AccountPositions, Feed, Marke
 from raftbook.records.feed.channels import TRADES_IN_SNAPSHOT, AccountFills, AccountOrders, OwnFormat, Snapshot
 from raftbook.records.feed.feed import FeedEntry
 from raftbook.records.feed.symbol_feed import FeedUpdate
-from raftbook.serving.service.feeds.alarm import Alarm
-from raftbook.serving.service.feeds.empty_updates import EmptyUpdates
-from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.server.conversation import TRY_AGAIN_LATER
 from raftbook.serving.server.formats.frames import Encoding, frame_in_pieces
 from raftbook.serving.server.formats.media_types import CBOR, JSON
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.serving.server.formats.slices import Items, Slices, pieces_of
+from raftbook.serving.service.feeds.alarm import Alarm
+from raftbook.serving.service.feeds.empty_updates import EmptyUpdates
+from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.vocabulary.events import Trade
 
 REST: Final = 2

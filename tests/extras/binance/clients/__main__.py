@@ -18,8 +18,8 @@ import msgspec
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import BinanceConfig, LimitsConfig, SecurityConfig
-from raftbook.security.signing import format_key
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
+from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import Number, Role
 from tests.extras.binance.clients.environments import CLIENTS

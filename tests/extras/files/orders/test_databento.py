@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cli.extras.files.matcher import Matcher
-from raftbook.formats.json import parse_instrument_spec
 from raftbook.extras.files.orders import OrderFileReader
+from raftbook.formats.json import parse_instrument_spec
 from tests.extras.files.orders.test_forms import faults
 
 NAMES = "ts_event,action,side,price,size,order_id,symbol\n"

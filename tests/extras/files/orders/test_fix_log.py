@@ -7,12 +7,12 @@ import json
 import pytest
 
 from cli.extras.files.matcher import Matcher
+from raftbook.extras.files.orders import Line, OrderFileReader
 from raftbook.extras.fix.codec import fields
 from raftbook.extras.fix.codec.codec import FieldError, parse
 from raftbook.extras.fix.codec.orders import OrderRequest
-from raftbook.formats.json import command_from_json
-from raftbook.extras.files.orders import Line, OrderFileReader
 from raftbook.extras.fix.protocol.requests import request_of
+from raftbook.formats.json import command_from_json
 from tests.engine.script_commands import parse_command
 from tests.extras.files.orders.test_forms import faults, read
 

@@ -10,10 +10,10 @@ import tracemalloc
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.formats.json import command_from_json
-from raftbook.formats.json.decimals import Decimals
 from raftbook.extras.files.orders import OrderFileReader, with_decided_numbers
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
+from raftbook.formats.json import command_from_json
+from raftbook.formats.json.decimals import Decimals
 from tests.extras.files.orders.made_workbooks import workbook
 
 ALICE = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "100", "price": "99.50", "account": "alice"}

@@ -9,10 +9,10 @@ import pytest
 
 from cli.extras.files.matcher import Matcher
 from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.orders import Line, OrderFileReader, with_decided_numbers
 from raftbook.formats.json import command_from_json
 from raftbook.formats.json.decimals import ExchangeDecimals
 from raftbook.formats.json.typed.units import fits
-from raftbook.extras.files.orders import Line, OrderFileReader, with_decided_numbers
 from tests.support.number_cases import IN_OTHER_UNITS, NO_NUMBERS, READ, UNITS
 
 DECIMALS = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0}

@@ -25,13 +25,13 @@ import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
-from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, MarketChannel
-from raftbook.extras.sandbox.memory.history import MemoryHistory
-from raftbook.serving.process.node_app import NodeApp
+from raftbook.extras.bench.neighbours import held_contract
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
+from raftbook.extras.sandbox.memory.history import MemoryHistory
+from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, MarketChannel
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import SetSchedule
 from raftbook.vocabulary.types import PAYOUTS_PER_ENTRY
-from raftbook.extras.bench.neighbours import held_contract
 from tests.support.memory_node import MemoryNode
 
 S = 10**9

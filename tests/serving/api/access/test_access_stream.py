@@ -19,9 +19,9 @@ from raftbook.security.signing import (
     ApiKey,
     format_key,
 )
-from raftbook.serving.service.keys import ClusterKeys
 from raftbook.serving.api.stream import cluster_watch
 from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.service.keys import ClusterKeys
 from raftbook.vocabulary.commands import RevokeKey, Tick
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import creation_of, headers_for

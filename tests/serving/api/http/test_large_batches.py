@@ -10,9 +10,9 @@ import pytest
 from raftbook.cluster.config.member_settings import MAX_ENTRY_COMMANDS
 from raftbook.errors import BusyError, MajorityNeededError, NotHeldError
 from raftbook.formats.json import command_from_fields
+from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.service.batcher import PART
 from raftbook.serving.service.request import SUBMISSION_WAIT_S
-from raftbook.serving.process.node_app import NodeApp
 from tests.support.keyed_venue import ALICE, BOB, assert_refused, config_with_keys, stream_of, venue_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME, order, sell

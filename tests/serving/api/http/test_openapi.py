@@ -62,7 +62,7 @@ def test_every_problem_code_that_is_raised_is_documented():
     named = {(status, code) for table in tables for status, codes in table.items() for code in codes}
     files = [
         path
-        for name in ("server", "desk", "api")
+        for name in ("server", "service", "api")
         for path in PROJECT_FOLDER.glob(f"raftbook/serving/{name}/**/*.py")
     ]
     raised = {

@@ -12,10 +12,10 @@ import pytest
 from raftbook.cluster.config.cluster import RankingConfig
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields, decimal_text
+from raftbook.queries.ranking import Valuation
 from raftbook.queries.worth import Held, Prices, median_price
 from raftbook.records.history.lookups import FindCameIn
 from raftbook.serving.api.http.deposits import RETRY_S, WAIT_S
-from raftbook.queries.ranking import Valuation
 from raftbook.vocabulary.types import Role
 from tests.engine.scripting import Session
 from tests.support.api_keys import creation_of, key_of

@@ -12,10 +12,10 @@ import msgspec
 import pytest
 
 from raftbook.client.transport.binary import AnswerReader
+from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.formats.binary.requests import encode_request, messages_of, read_requests
 from raftbook.formats.json import command_to_json
 from raftbook.serving.service.report_warnings import ReportWarnings
-from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import OF_TRADERS, AddInstrument, CancelAll, CancelOrder, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from raftbook.serving.service.feeds import delivery as stream_delivery
 from raftbook.serving.server.formats import slices
+from raftbook.serving.service.feeds import delivery as stream_delivery
 from tests.support.feed_watchers import Level3Watcher
 from tests.support.large_reads import read_by_children
 from tests.support.sample_orders import order

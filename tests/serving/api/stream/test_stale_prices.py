@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from raftbook.serving.service.feeds import staleness
 from raftbook.serving.process.node_app import NodeApp
+from raftbook.serving.service.feeds import staleness
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
 from tests.support.server import serve

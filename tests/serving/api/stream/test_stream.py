@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from raftbook.formats.json import command_from_fields
-from raftbook.serving.service.feeds import delivery
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.server.formats import slices
+from raftbook.serving.service.feeds import delivery
 from tests.support.feed_watchers import BookWatcher
 from tests.support.memory_node import FOUNDED_AT, MemoryNode
 from tests.support.sample_orders import ACME, order, sell

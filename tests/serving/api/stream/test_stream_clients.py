@@ -13,10 +13,10 @@ from websockets.exceptions import ConnectionClosed
 from websockets.frames import Frame, Opcode
 from websockets.server import ServerProtocol
 
-from raftbook.serving.service.feeds import delivery
 from raftbook.serving.server import websocket_protocol
 from raftbook.serving.server.connection import WRITES_PER_ITERATION
 from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
+from raftbook.serving.service.feeds import delivery
 from tests.support.feed_watchers import BookWatcher
 from tests.support.sample_orders import order
 from tests.support.stream_client import open_deaf_stream, open_stream

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.formats.json import command_from_fields, command_to_json, dumps
-from raftbook.serving.service.request import DeskRequest, random_client_order_id
 from raftbook.serving.api.stream.requests import command_fields, label_of, read_frame, read_plain_command
 from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.service.request import DeskRequest, random_client_order_id
 from tests.support.strategies import commands, new_orders
 
 NEW = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "5", "price": "1.20", "client_order_id": "c1"}

@@ -12,8 +12,8 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from raftbook.cluster.offline import StoredNode
-from raftbook.formats.json import command_from_fields
 from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.formats.json import command_from_fields
 from tests.support import quoting
 from tests.system.chaos.chaos import Chaos
 from tests.system.chaos.life import judging

@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftbook.formats.json import command_to_json
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.extras.local_cluster.recorded_flow import read_commands
+from raftbook.formats.json import command_to_json
 from raftbook.vocabulary.commands import CancelOrder, NewOrder
 from tests.system.chaos.participants import makers
 from tests.system.chaos.participants.program import STEPS, WAYS, Trader

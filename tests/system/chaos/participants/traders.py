@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from raftbook.errors import OutcomeUnknownError
-from raftbook.formats.json import command_from_fields
 from raftbook.extras.local_cluster.ledger import Ledger
+from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.commands import CancelAfter
 from tests.support.quoting import Dealings
 from tests.support.waiting import until

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from raftbook.basics.listening import free_ports
 from raftbook.client import RaftbookClient
 from raftbook.errors import RaftbookError
-from raftbook.security.signing import format_key
 from raftbook.extras.local_cluster import peer_routes
 from raftbook.extras.local_cluster.local_cluster import ACME, funded_market
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
+from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import MOST_ACCOUNTS_OF_KEY, Number, Role
 from tests.support.api_keys import creation_of, key_of
 from tests.support.certificates import make_certificates, security_of

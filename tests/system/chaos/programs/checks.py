@@ -7,9 +7,9 @@ from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final
 
 from raftbook.cluster.offline import Replay
+from raftbook.extras.local_cluster.log_check import with_commands
 from raftbook.formats.json import decimal_text
 from raftbook.state_machine import StateMachine
-from raftbook.extras.local_cluster.log_check import with_commands
 from raftbook.vocabulary.commands import NewOrder
 from tests.system.chaos.participants import checks
 from tests.system.chaos.participants.program import outcome_of

@@ -13,11 +13,11 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
-from raftbook.formats.json import command_from_fields
 from raftbook.extras.local_cluster.interfaces import HttpDoor
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.extras.local_cluster.log_check import check_logs, read_log
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
+from raftbook.formats.json import command_from_fields
 from tests.support.earlier_release import EarlierRelease
 from tests.system.chaos.capabilities import probe
 from tests.system.chaos.life import judging

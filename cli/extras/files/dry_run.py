@@ -1,0 +1,108 @@
+"""`raftbook submit --file --dry-run`: estimates the result of each line.
+
+Corrections and dividends depend on all accounts and on past trades. A file that contains such a command, or that edits
+or settles a prediction-market question, is therefore sent to a node, which runs it on a copy of its state.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+import typer
+
+from cli.common.access import Access, talk
+from cli.common.decimals import NodeDecimals
+from cli.common.dry_run import CAVEAT, OF_THE_LOG, DryRun, dry_run_of, in_words
+from cli.common.obstacles import check_cluster
+from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
+from cli.display.output import OutputFormat, print_json, wants_table
+from cli.extras.files.bulk_submission import LostAnswers, commands_of, default_path, is_repeat, refusal
+from cli.extras.files.order_file import FileCommand, FileOptions, UnreadableLinesError
+from raftbook.engine.adjustments import Adjustment
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.json import (
+    Conditions,
+    Json,
+    KeptConditions,
+    command_from_json,
+)
+from raftbook.vocabulary.commands import Command, EditQuestion, SettleQuestion
+
+if TYPE_CHECKING:
+    from raftbook.client import RaftbookClient
+
+_REPEATED: Final = "had been entered before and would not be entered again"
+_Entry = FileCommand | Mapping[str, Any]
+
+
+def dry_run_file(file: str, options: FileOptions, *, access: Access, output: OutputFormat | None) -> None:
+    """Reads all of `file`, and prints the estimated result of each line. Later commands see earlier ones' effects."""
+    decimals = NodeDecimals(access)
+    try:
+        with commands_of(file, options, access, decimals, LostAnswers(default_path())) as (arriving, count):
+            entries = asyncio.run(_all_of(arriving))
+    except UnreadableLinesError as error:
+        for line, fault in error.faults:
+            _print_line({"dry_run": True, **refusal(line, fault)}, output)
+        raise WrongUsageError(f"the whole file would be refused: {error}") from error
+    lines = [entry for entry in entries if isinstance(entry, FileCommand)]
+    read = [_command_of(line, decimals) for line in lines]
+    if any(isinstance(command, Adjustment | EditQuestion | SettleQuestion) for command, _ in read):
+        tried = iter(talk(access, lambda client: _tried_by_node(lines, client)))
+        caveat = "a node has tried the file on a copy of its state"
+    else:
+        dry_run = talk(access, lambda client: dry_run_of([command for command, _ in read], client, access))
+        tried = (_tried_here(dry_run, line.line, *one) for line, one in zip(lines, read, strict=True))
+        caveat = f"this is an estimate at log index {dry_run.log_index}, {CAVEAT}"
+    counts: Counter[str] = Counter()
+    outcome: Mapping[str, Any]
+    for entry in entries:
+        if isinstance(entry, FileCommand):
+            outcome = {**next(tried), "line": entry.line}
+            counts[_REPEATED if is_repeat(entry, outcome) else f"would be {outcome['status']}"] += 1
+        else:
+            outcome = entry
+            counts["would be rejected"] += 1
+        _print_line({"dry_run": True, **outcome}, output)
+    outcomes = ", ".join(f"{count:,} {words}" for words, count in sorted(counts.items())) or "no commands"
+    tell(f"{outcomes}; nothing was submitted; {caveat}")
+    if counts["would be rejected"] or (counts[_REPEATED] and count is not None and not options.resume):
+        raise typer.Exit(ExitCode.FAILED)
+
+
+def _tried_here(dry_run: DryRun, line: int, command: Command, conditions: Conditions) -> Mapping[str, Any]:
+    try:
+        return dry_run.try_out(dry_run.admit(command, conditions))
+    except InvalidCommandError as error:
+        return refusal(line, error)
+
+
+async def _tried_by_node(lines: Sequence[FileCommand], client: RaftbookClient) -> list[Mapping[str, Any]]:
+    await check_cluster(client)
+    reports = await client.dry_run_many(line.document for line in lines)
+
+    def certain(event: Mapping[str, object]) -> Json:
+        return {name: value for name, value in event.items() if name not in OF_THE_LOG}
+
+    return [{**one, "log_index": client.log_index, "events": [*map(certain, one["events"])]} for one in reports]
+
+
+async def _all_of(entries: AsyncIterator[_Entry]) -> list[_Entry]:
+    return [entry async for entry in entries]
+
+
+def _command_of(entry: FileCommand, decimals: NodeDecimals) -> tuple[Command, Conditions]:
+    kept = KeptConditions()
+    return command_from_json(msgspec.json.encode(entry.document), admit=kept, decimals=decimals), kept.conditions
+
+
+def _print_line(outcome: Mapping[str, Any], output: OutputFormat | None) -> None:
+    if wants_table(output):
+        print(f"line {outcome['line']} {in_words(outcome)}")
+    else:
+        print_json(outcome)
+    tell_warning(outcome, outcome["line"])

@@ -1,0 +1,1 @@
+"""Reads orders and prices from the files that people have."""

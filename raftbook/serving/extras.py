@@ -1,0 +1,36 @@
+"""What the extras add to a node. A node finds them only here, and loads a protocol only if it is switched on."""
+
+from __future__ import annotations
+
+# ruff: noqa: PLC0415
+from importlib.util import find_spec
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from raftbook.extras.fix.acceptor import FixDoor as FixDoor  # noqa: PLC0414 (exports the type)
+    from raftbook.serving.api.http.endpoint import Handlers
+    from raftbook.serving.server.entrance import Door
+    from raftbook.serving.service.on_node import NodeDesk
+
+
+def binance() -> Callable[[NodeDesk], Door]:
+    from raftbook.extras.binance.api import binance_door
+
+    return binance_door
+
+
+def fix() -> type[FixDoor]:
+    from raftbook.extras.fix.acceptor import FixDoor
+
+    return FixDoor
+
+
+def endpoints() -> list[type[Handlers]]:
+    """These endpoints of /v1 are always on, unless the folder `extras` is deleted."""
+    if find_spec("raftbook.extras") is None:
+        return []
+    from raftbook.extras.classroom.endpoint import RosterHandlers
+
+    return [RosterHandlers]
