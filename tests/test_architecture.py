@@ -12,10 +12,12 @@ from typing import NamedTuple
 
 import pytest
 
+from raftbook.security.logs import PROVOKED
+
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 
 ROOT = Path(__file__).resolve().parent.parent
-PACKAGES = ("raftbook", "raftbook.extras.bench", "cli")
+PACKAGES = ("raftbook", "cli")
 
 
 def read_tree() -> dict[str, str]:
@@ -31,10 +33,13 @@ def read_tree() -> dict[str, str]:
 
 TREE = read_tree()
 UNITS = list(TREE)
-OPTIONAL = [name for name, words in TREE.items() if "OPTIONAL:" in words]
 ENGINE = "raftbook.engine"
-DOORS = "raftbook.serving.doors"
-DOOR_UNITS = (DOORS, "raftbook.instance.endpoints")
+EXTRAS = ("raftbook.extras", "cli.extras")
+API, BINANCE, FIX = "raftbook.serving.api", "raftbook.extras.binance", "raftbook.extras.fix"
+PROTOCOLS = (
+    *(API, BINANCE, FIX, "raftbook.instance.endpoints", "raftbook.extras.classroom.endpoint"),
+    *("raftbook.extras.shards.api", "raftbook.extras.shards.endpoints"),
+)
 STOCK_NODE = "raftbook.extras.bench.kit.stock_node"
 
 KEPT_APART = (
@@ -44,9 +49,8 @@ KEPT_APART = (
         ("raftbook.cluster.replication", "raftbook.cluster.member", "raftbook.cluster.node", "raftbook.cluster.config"),
     ),
     ("raftbook.extras.simulator.workload", ("raftbook.serving.server", "raftbook.serving.service")),
-    ("raftbook.serving.api", ("raftbook.extras.binance", "raftbook.extras.fix")),
-    ("raftbook.extras.binance", ("raftbook.serving.api", "raftbook.extras.fix")),
-    ("raftbook.extras.fix", ("raftbook.serving.api", "raftbook.extras.binance")),
+    (BINANCE, (API, FIX)),
+    (FIX, (API,)),
     # The simulator drives it too.
     (
         "raftbook.extras.fix.protocol",
@@ -163,8 +167,35 @@ ENTRY_POINTS = {
         "raftbook.extras.sandbox.memory.exchange",
     },
     "raftbook.__main__": {"cli.main"},
+    "raftbook.formats.order_files": {"raftbook.extras.files.orders"},
+    "raftbook.formats.price_files": {"raftbook.extras.files.prices"},
+    "raftbook.serving.extras": {
+        *(f"{BINANCE}.api", f"{FIX}.acceptor", "raftbook.extras.classroom.endpoint"),
+        *(f"{API}.http.endpoint", "raftbook.serving.server.entrance", "raftbook.serving.service.on_node"),
+    },
 }
-"""These two import upwards, and only when they are asked to."""
+"""These import upwards, and only when they are asked to."""
+
+
+def test_the_core_imports_extras_only_on_the_listed_ways():
+    importing = {
+        module.name
+        for module in MODULES
+        if not within(module.name, EXTRAS) and any(within(name, EXTRAS) for name in imports_of(module.tree))
+    }
+    assert importing == {
+        "raftbook",  # in_memory
+        "raftbook.serving.extras",
+        *("raftbook.sandbox", "raftbook.formats.order_files", "raftbook.formats.price_files"),
+        "cli.commands.trading.orders",  # submit --file
+        "cli.commands.trading.history",  # history follow
+        "cli.commands.operating.account",  # account import
+        "cli.commands.ranking",  # ranking --roster
+    }
+
+
+def test_each_rate_limited_logger_of_raftbook_is_a_module():
+    assert {name for name in PROVOKED if within(name, PACKAGES)} <= NAMES
 
 
 def test_every_import_respects_the_layer_order_of_the_folders():
@@ -209,14 +240,14 @@ def test_there_are_no_import_cycles_between_folders():
 
 def test_protocol_handlers_import_node_internals_only_for_node_status_and_signing():
     reaching = {
-        name.removeprefix("raftbook.serving.doors.")
+        name.removeprefix(f"{API}.")
         for name, imported in own_imports()
-        if within(name, DOOR_UNITS)
+        if within(name, PROTOCOLS)
         and within(imported, ["raftbook.cluster.node", "raftbook.cluster.member", "raftbook.serving.service.node"])
     }
-    signing = {"v1.signed.notes", "v1.signed.relay", "v1.stream.checkpoint_watch"}
-    telling = {"v1.door", "v1.http.answers", "v1.http.cluster", "v1.http.node_headers", "v1.venue.needs"}
-    telling |= {"v1.stream.cluster_watch", "v1.stream.members_watch"}
+    signing = {"signed.notes", "signed.relay", "stream.checkpoint_watch"}
+    telling = {"routes", "http.answers", "http.cluster", "http.node_headers", "venue.needs"}
+    telling |= {"stream.cluster_watch", "stream.members_watch"}
     assert reaching <= {*telling, *signing}
 
 
@@ -239,11 +270,11 @@ def looks_at_the_engine(tree: ast.Module) -> list[str]:
     return imported + [f".{name}" for name in attributes if name.lstrip("_") in ("exchange", "books")]
 
 
-def test_doors_use_queries_and_never_access_the_engine_directly():
+def test_interfaces_use_queries_and_never_access_the_engine_directly():
     found = {
-        module.name.removeprefix(f"{DOORS}."): looks
+        module.name: looks
         for module in MODULES
-        if within(module.name, DOOR_UNITS) and (looks := looks_at_the_engine(module.tree))
+        if within(module.name, PROTOCOLS) and (looks := looks_at_the_engine(module.tree))
     }
     assert found == {}
 
@@ -277,7 +308,9 @@ def test_an_engine_file_imports_only_files_listed_after_it_in_the_docstring():
 
 
 def test_every_module_named_in_the_import_rules_exists():
-    assert {*UNITS, *DOOR_UNITS, *PYSYNCOBJ_IMPORTERS} <= NAMES
+    assert {*UNITS, *PROTOCOLS, *PYSYNCOBJ_IMPORTERS} - NAMES == {"raftbook.serving.pages"}, (
+        "only the pages are not Python"
+    )
     assert {name for unit, others in KEPT_APART for name in (unit, *others)} <= NAMES
 
 
@@ -313,10 +346,11 @@ MATCHING = "raftbook.engine.trading.matching"
         ("raftbook.serving.service.batcher", "from raftbook.cluster.node.service import NodeService", []),
         (
             "raftbook.cluster.node.service",
-            "from raftbook.serving.service import reception",
+            "from raftbook.serving.service import batcher",
             ["raftbook.serving.service.batcher"],
         ),
         ("raftbook.extras.simulator.workload", "import raftbook.serving.service", ["raftbook.serving.service"]),
+        (f"{API}.routes", "import raftbook.extras.fix.acceptor", ["raftbook.extras.fix.acceptor"]),
         ("raftbook.client", "from cli.main import app", ["cli.main"]),
         ("cli.main", "from marshal import loads", ["marshal"]),
     ],

@@ -2,7 +2,7 @@
 
 The marks are read from where they stand, so there is no second list to forget:
 
-- `PURE:` after a name in the tree of ARCHITECTURE.md, or in the list of files in a package's docstring;
+- "pure" at the start of a job in the tree of ARCHITECTURE.md, or `PURE:` in the list of files in a docstring;
 - "Pure" or "pure decision" in the docstring of a package, module, class or function.
 
 The check follows names through the source. It does not see what a caller passes in, such as a clock or a `Path`.
@@ -178,7 +178,7 @@ def inexact_parts(source: Source) -> Iterator[str]:
 @cache
 def marked_units() -> set[str]:
     """The packages and modules that are pure as a whole."""
-    units = {name for name, words in TREE.items() if words.startswith("PURE")}
+    units = {name for name, words in TREE.items() if words.startswith("pure ")}
     for module in MODULES:
         docstring = ast.get_docstring(module.tree) or ""
         units |= {f"{module.name}.{name}" for name in re.findall(r"(\w+)(?:\.py|/)? +PURE\b", docstring)}

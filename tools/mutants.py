@@ -7,7 +7,7 @@
     python -m tools.mutants 'sequencer.Sequencer.pack:*'        # by name
     python -m tools.mutants 'raft_node.*' --count 50 > first    # a sample of one file
     python -m tools.mutants --seed 2 --count 100 --not-in first # none that an earlier run has tried
-    python -m tools.mutants --parts engine member desk --drops  # whole folders, and only dropped conditions and terms
+    python -m tools.mutants --parts engine member service --drops  # whole folders; only dropped conditions and terms
 
 The faults are called mutants. mutmut makes most of them: it swaps operators and changes values. This file adds the
 drops, which leave out one condition or one term. A drop often shows only where two features meet.
@@ -108,7 +108,7 @@ HISTORY: Final = Part(
             "*scan* *remains index_of cut *remov* _delete_*"
         ),
         "records.history.blocks": "*_end* joins_head",
-        "records.history.search.copies": "find_items items_among _packed_remains",
+        "records.history.search.copies": "find_items items_among _packed_totals",
         "cluster.node.history_client": "* !_start_process !_serve !_tell_terms",
         "cluster.node.history_supply": "*",
         "cluster.node.service": "_review_history _may_compact",
@@ -205,7 +205,8 @@ FOLDERS: Final = {
             "tests/tape/test_ended_books.py",
             "tests/serving/api/stream/test_stream.py",
             "tests/cluster/node/test_replaced_states.py",
-            *(f"tests/serving/interfaces/{name}.py" for name in ("test_ended_instruments", "fix/test_corrections")),
+            "tests/serving/interfaces/test_ended_instruments.py",
+            "tests/extras/fix/test_corrections.py",
             *(f"tests/serving/api/test_{name}.py" for name in ("stamps", "adjustments")),
         ),
     ),
@@ -215,12 +216,13 @@ FOLDERS: Final = {
             "tests/cluster/member/test_*.py",
             "tests/cluster/node/test_*.py",
             *(f"tests/extras/simulator/test_{name}.py" for name in ("feature_level", "divergence", "full_disks")),
-            *(f"tests/serving/interfaces/{name}.py" for name in ("fix/test_trading", "v1/test_refused_orders")),
+            "tests/extras/fix/test_trading.py",
+            "tests/serving/api/test_refused_orders.py",
             "tests/serving/api/stream/test_binary.py",
         ),
     ),
-    "desk": Part(
-        folder("serving.desk"),
+    "service": Part(
+        folder("serving.service"),
         (
             "tests/serving/service/test_*.py",
             "tests/serving/test_*.py",
@@ -232,7 +234,7 @@ FOLDERS: Final = {
                 f"tests/extras/binance/test_{name}.py"
                 for name in ("account*", "contracts", "lists", "order_changes", "streams")
             ),
-            *(f"tests/extras/fix/test_{name}.py" for name in ("door", "operating", "trading")),
+            *(f"tests/extras/fix/test_{name}.py" for name in ("acceptor", "operating", "trading")),
             "tests/extras/shards/test_stream.py",
             "tests/instance/test_empty_updates.py",
         ),

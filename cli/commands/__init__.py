@@ -1,1 +1,1 @@
-"""The commands. They import OPTIONAL code only when they run, so `raftbook --help` works without it."""
+"""The commands of the core. They import slow modules only when they run."""

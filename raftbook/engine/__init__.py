@@ -31,7 +31,7 @@ Each file imports only files that are listed below it, except for two types that
 
     sessions/invariants.py      the invariants of sessions
     sessions/rows.py            sessions in a snapshot
-    sessions/table.py           all sessions, and which of them gets which report; doors read it
+    sessions/table.py           all sessions, and which of them gets which report; interfaces read it
     sessions/pools.py           how many reports sessions keep, and which are dropped first
     sessions/request.py         the current request of a session, read in place from the log
     sessions/session.py         one session: its connection, and the names of its orders

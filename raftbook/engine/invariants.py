@@ -17,7 +17,7 @@ from raftbook.engine.nodes import addresses_of, signing_keys_of
 from raftbook.engine.schedules import next_step
 from raftbook.engine.state.closed_orders import former_name
 from raftbook.engine.state.level_tree import Branch
-from raftbook.engine.state.order import Order, later_tips
+from raftbook.engine.state.order import Order, later_peaks
 from raftbook.engine.state.order_book import Ladder
 from raftbook.engine.state.refused_orders import content_of, first_order
 from raftbook.engine.state.terms import Tail, entered_in, number_in
@@ -247,7 +247,7 @@ def _check_steps(order: Order) -> None:
 
 def _check_terms(order: Order) -> None:
     row, time_in_force = row_of(order.order_type), order.time_in_force
-    price, stop_price, tip = order.price, order.stop_price, order.display_quantity
+    price, stop_price, peak = order.price, order.stop_price, order.display_quantity
     has_price, has_stop = row.has_price, row.is_stop
     may_rest = has_price and time_in_force not in (IOC, FOK)
     # A buy stop in a spot market gets a limit price from the engine. It may lack that price only if it ended before the
@@ -265,16 +265,16 @@ def _check_terms(order: Order) -> None:
             raise broken_by(order, "a fok never waits")
     if (order.expire_time != NONE) != (time_in_force in (DAY, GTD)):
         raise broken_by(order, "a day or gtd order expires, no other does")
-    if tip != NONE and not may_rest:
+    if peak != NONE and not may_rest:
         raise broken_by(order, "only an order that may rest shows a part of it")
     if order.post_only and not (may_rest and "post_only" in row.fields):
         raise broken_by(order, "only a limit order that may rest is post_only")
     has_bad_price = price < NONE or (price == 0 and not order.listing.is_contract)  # 0 is a contract's floor.
-    if has_bad_price or (stop_price != NONE and stop_price <= 0) or (tip != NONE and tip <= 0):
+    if has_bad_price or (stop_price != NONE and stop_price <= 0) or (peak != NONE and peak <= 0):
         raise broken_by(order, "prices and the tip are positive")
     if not 0 <= order.hidden_quantity <= order.leaves_quantity:
         raise broken_by(order, "what is hidden is part of the leaves")
-    if tip == NONE and order.hidden_quantity != 0:
+    if peak == NONE and order.hidden_quantity != 0:
         raise broken_by(order, "only an iceberg hides a part")
 
 
@@ -431,11 +431,11 @@ def _check_groups(state: State) -> None:
 def _check_limits(state: State) -> None:
     limits = state.registry.limits
     for name, account in state.registry.accounts.items():
-        tips: int = 0
+        peaks: int = 0
         for order in account.open_orders.values():
             let_others_run()
-            tips += later_tips(order.quantity, order.display_quantity)
-        if (account.order_count, account.later_tips) != (len(account.open_orders), tips):
+            peaks += later_peaks(order.quantity, order.display_quantity)
+        if (account.order_count, account.later_peaks) != (len(account.open_orders), peaks):
             raise broken(f"account {name}: its live orders and their tips are counted")
     for name in limits.in_use(state.writer.time):
         require(limits.allowance(name) > 0, f"account {name}: it uses an allowance only if it has one")

@@ -22,7 +22,7 @@ from raftbook.engine.order_commands import (
     refuse,
     register,
 )
-from raftbook.engine.state.order import Order, OrderList, later_tips
+from raftbook.engine.state.order import Order, OrderList, later_peaks
 from raftbook.engine.state.terms import Terms, tail_with
 from raftbook.engine.trading.settlement import (
     at_market,
@@ -171,9 +171,9 @@ def judge_list(state: State, command: NewList, requests: list[EngineRequest]) ->
 
 def _beyond_limits(state: State, requests: list[EngineRequest]) -> Refusal | None:
     limits, name, account = state.registry.limits, requests[0].account, requests[0].known_account
-    tips = sum([later_tips(request.terms.quantity, request.terms.display_quantity) for request in requests])
+    peaks = sum([later_peaks(request.terms.quantity, request.terms.display_quantity) for request in requests])
     refusal = limits.refusal_of_orders(name, account, len(requests))
-    return refusal or (limits.refusal_of_tips(name, account, tips, state.writer.time) if tips > 0 else None)
+    return refusal or (limits.refusal_of_peaks(name, account, peaks, state.writer.time) if peaks > 0 else None)
 
 
 def _fault_of_shape(command: NewList, *, is_spot: bool) -> str | None:

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.listing import Leg
-from raftbook.engine.state.order import Order, later_tips
+from raftbook.engine.state.order import Order, later_peaks
 from raftbook.engine.state.refused_orders import content_of
 from raftbook.engine.state.terms import Terms, number_in
 from raftbook.engine.trading.endings import end_order
@@ -175,7 +175,7 @@ def _judge_within_limits(state: State, request: EngineRequest, book: OrderBook) 
         return refusal
     if terms.display_quantity == NONE:
         return terms
-    return limits.refusal_of_tips(name, account, later_tips(terms.quantity, terms.display_quantity), time) or terms
+    return limits.refusal_of_peaks(name, account, later_peaks(terms.quantity, terms.display_quantity), time) or terms
 
 
 def _searches(request: EngineRequest, book: OrderBook) -> bool:
@@ -343,7 +343,7 @@ def _replace_in_list(state: State, order: Order, order_list: OrderList, book: Or
         of_partner = partner.terms()
         of_partner.quantity = terms.quantity
         changes.append((partner, of_partner))
-        refusal = refusal_of_change(partner, of_partner, book, names_tip=False)
+        refusal = refusal_of_change(partner, of_partner, book, names_peak=False)
         if refusal is not None:
             name = partner.client_order_id.decode()
             refusal = Refusal(refusal.reason, f"the other order of its pair ({name}): {refusal.detail}")
@@ -390,12 +390,12 @@ def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refu
     grows = False
     more: int = 0
     for order, terms in changes:
-        tips = later_tips(terms.quantity, terms.display_quantity)
-        more += tips - later_tips(order.quantity, order.display_quantity)
-        keeps_tip = NONE < order.display_quantity <= terms.display_quantity
-        grows = grows or (tips > 0 and (terms.quantity > order.quantity or not keeps_tip))
+        peaks = later_peaks(terms.quantity, terms.display_quantity)
+        more += peaks - later_peaks(order.quantity, order.display_quantity)
+        keeps_peak = NONE < order.display_quantity <= terms.display_quantity
+        grows = grows or (peaks > 0 and (terms.quantity > order.quantity or not keeps_peak))
     account = changes[0][0].account
-    return state.registry.limits.refusal_of_tips(account.name, account, more, state.writer.time) if grows else None
+    return state.registry.limits.refusal_of_peaks(account.name, account, more, state.writer.time) if grows else None
 
 
 def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:

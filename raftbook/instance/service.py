@@ -1,4 +1,4 @@
-"""The desk of an instance. It serves books and trades from its own copy, and forwards the rest to the venue.
+"""The service of an instance. It serves books and trades from its own copy, and forwards the rest to the venue.
 
 The instance lacks most books that have ended. It forwards reads and subscriptions of these.
 
@@ -29,21 +29,27 @@ from raftbook.instance.relay import Relay, document_of
 from raftbook.instance.venue import VENUE, Venue
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.security.authentication import unauthenticated
-from raftbook.serving.forwarding.channel import ForwardingVisit
+from raftbook.serving.forwarding.channel import ForwardingChannel
 from raftbook.serving.forwarding.upstream import Outcome, Upstream
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
+from raftbook.serving.service.exchange_service import (
+    Client,
+    CommandChannel,
+    ExchangeService,
+    Place,
+    SubscriptionOptions,
+)
 from raftbook.serving.service.feeds.delivery import Subscription
 from raftbook.serving.service.keys import Keys
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.request import CommandRequest
 from raftbook.vocabulary.commands import NewList, NewOrder
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder
 from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, TradingStatus
 
 REVIEW_S: Final = 0.25
-"""The interval of `InstanceDesk.review`, which tells subscribers when the books become stale or current."""
+"""The interval of `InstanceService.review`, which tells subscribers when the books become stale or current."""
 FIND_S: Final = 5.0
 """The time that a subscription waits for a node or the tape, if the instance lacks its symbol."""
 OWN_COMMANDS_S: Final = 1.0
@@ -56,7 +62,7 @@ def _only(key: KeyRecord, key_id: str) -> KeyRecord:
     return key
 
 
-class InstanceDesk(Desk):
+class InstanceService(ExchangeService):
     """Serves the clients of an instance: market data from the local books, and all else through the venue.
 
     `key` is the instance's own API key, or None. `origin` names the instance and its start, for request signatures.
@@ -74,7 +80,7 @@ class InstanceDesk(Desk):
         self.relays_binary = binary.IS_COMPILED
         self.cluster_id = auditor.voters.cluster_id
         self.earlier_cluster_ids = ()
-        self._visits: weakref.WeakSet[_InstanceVisit] = weakref.WeakSet()
+        self._channels: weakref.WeakSet[_InstanceChannel] = weakref.WeakSet()
         auditor.tape_reader.on_new_books = self._leave_lost_books
         for account in () if key is None or ALL_ACCOUNTS in key.accounts else key.accounts:
             auditor.tape_reader.watch(account)
@@ -98,10 +104,10 @@ class InstanceDesk(Desk):
     def stale_since(self) -> int | None:
         return self.auditor.stale_since
 
-    def visit(self, caller: Caller, client: Client) -> Visit:
-        visit = _InstanceVisit(self, caller, client)
-        self._visits.add(visit)
-        return visit
+    def open_channel(self, caller: Caller, client: Client) -> CommandChannel:
+        command_channel = _InstanceChannel(self, caller, client)
+        self._channels.add(command_channel)
+        return command_channel
 
     async def reach(self, log_index: int, wait_s: float) -> None:
         """Waits until the books have this log index. Raises NotReadyError."""
@@ -137,27 +143,27 @@ class InstanceDesk(Desk):
         return None
 
     def _leave_lost_books(self) -> None:
-        for visit in list(self._visits):
-            visit.leave_lost_books()
+        for command_channel in list(self._channels):
+            command_channel.leave_lost_books()
 
     async def review(self) -> NoReturn:
         """Tells subscribers when the books go stale or are confirmed again, and moves them to local books."""
         while True:
             await asyncio.sleep(REVIEW_S)
-            for visit in list(self._visits):
-                visit.tell_staleness()
-                visit.join_local_books()
+            for command_channel in list(self._channels):
+                command_channel.tell_staleness()
+                command_channel.join_local_books()
 
 
-class _InstanceVisit(ForwardingVisit):
+class _InstanceChannel(ForwardingChannel):
     SILENCE = VENUE, UnreachableError.code
 
-    def __init__(self, desk: InstanceDesk, caller: Caller, client: Client) -> None:
-        super().__init__(desk, caller, client, desk.venue)
-        self._auditor = desk.auditor
-        self._venue = desk.venue
-        self._delivery = desk.auditor.tape_reader.delivery
-        self._ended_book = desk.ended_book
+    def __init__(self, service: InstanceService, caller: Caller, client: Client) -> None:
+        super().__init__(service, caller, client, service.venue)
+        self._auditor = service.auditor
+        self._venue = service.venue
+        self._delivery = service.auditor.tape_reader.delivery
+        self._ended_book = service.ended_book
         self._markets: dict[Place, tuple[MarketChannel, SubscriptionOptions]] = {}
         """All subscriptions to market data. Each is local, forwarded, or waits to learn whether its book has ended."""
         self._local: dict[Place, Subscription] = {}
@@ -176,7 +182,7 @@ class _InstanceVisit(ForwardingVisit):
         make = partial(Relay, self._venue, self.client.outlet, self._expect, lambda: self._outstanding > 0)
         return connection_of(upstream.client).session(make, max_outstanding=max_outstanding)
 
-    def _enter(self, requests: Sequence[DeskRequest]) -> None:
+    def _enter(self, requests: Sequence[CommandRequest]) -> None:
         for account in {request.command.account for request in requests if _may_trade(request.command)}:
             self._venue.watch(account)
         if self._relay is not None and not self._unsent:
@@ -184,19 +190,19 @@ class _InstanceVisit(ForwardingVisit):
         if requests:
             super()._enter(requests)
 
-    def _expect(self, request: DeskRequest, answer: asyncio.Future[Any]) -> None:
+    def _expect(self, request: CommandRequest, answer: asyncio.Future[Any]) -> None:
         self._outstanding += 1
         answer.add_done_callback(partial(self._tell, request))
 
     def _command_of(self, fields: Mapping[str, object]) -> object:
         return self._venue.document(fields)
 
-    async def _send(self, request: DeskRequest, came_ns: int) -> None:
+    async def _send(self, request: CommandRequest, came_ns: int) -> None:
         self._check_wait(came_ns)
         (answer,) = await self._send_to([self._venue], document_of(request.command), request, came_ns)
         answer.add_done_callback(partial(self._tell, request))
 
-    def _tell(self, request: DeskRequest, answer: asyncio.Future[Any]) -> None:
+    def _tell(self, request: CommandRequest, answer: asyncio.Future[Any]) -> None:
         if answer.cancelled():
             return  # The client is gone.
         outcome: Outcome

@@ -1,9 +1,9 @@
 """Read-only queries on the state of the exchange, with one file for each subject. Pure.
 
 A query is a function. It takes a State, such as `reads.state` or a feed, and returns plain values in the engine's
-units. A door only formats them: it never holds the exchange or a book. A function that takes a symbol raises KeyError
-for an unknown one, unless it says otherwise. The web pages get their data from a door. Only their order ticket has its
-own rules, so that it can check and size an order while it is typed.
+units. An interface only formats them: it never holds the exchange or a book. A function that takes a symbol raises
+KeyError for an unknown one, unless it says otherwise. The web pages get their data from an interface. Only their order
+ticket has its own rules, so that it can check and size an order while it is typed.
 
 venue            instruments, assets, feature level, totals, keys and voters
 listings         selects the instruments and questions of a listing

@@ -9,22 +9,22 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raftbook.extras.fix.acceptor import FixDoor as FixDoor  # noqa: PLC0414 (exports the type)
+    from raftbook.extras.fix.acceptor import FixAcceptor as FixAcceptor  # noqa: PLC0414 (exports the type)
     from raftbook.serving.api.http.endpoint import Handlers
-    from raftbook.serving.server.entrance import Door
-    from raftbook.serving.service.on_node import NodeDesk
+    from raftbook.serving.server.entrance import Interface
+    from raftbook.serving.service.on_node import NodeExchangeService
 
 
-def binance() -> Callable[[NodeDesk], Door]:
-    from raftbook.extras.binance.api import binance_door
+def binance() -> Callable[[NodeExchangeService], Interface]:
+    from raftbook.extras.binance.api import binance_api
 
-    return binance_door
+    return binance_api
 
 
-def fix() -> type[FixDoor]:
-    from raftbook.extras.fix.acceptor import FixDoor
+def fix() -> type[FixAcceptor]:
+    from raftbook.extras.fix.acceptor import FixAcceptor
 
-    return FixDoor
+    return FixAcceptor
 
 
 def endpoints() -> list[type[Handlers]]:

@@ -54,7 +54,7 @@ from raftbook.vocabulary.fields import (
 )
 from raftbook.vocabulary.stamp_bytes import (
     REFUSED,
-    DoorRefusal,
+    AdmissionRefusal,
     decode_refusal,
     decode_stamped,
     encode_stamp,
@@ -248,7 +248,7 @@ def decode_logged(raw: bytes) -> LoggedCommand:
     return decode_stamped(raw) if is_stamped(raw, 0, len(raw)) else _decode_unstamped(raw)
 
 
-def without_stamp(command: LoggedCommand | DoorRefusal) -> Command | SessionCommand | DoorRefusal:
+def without_stamp(command: LoggedCommand | AdmissionRefusal) -> Command | SessionCommand | AdmissionRefusal:
     """Returns the content of a stamped command, and any other command as it is. Never raises."""
     if not isinstance(command, Stamped):
         return command

@@ -334,7 +334,7 @@ class AddNode(NamedTuple):
     invitation: Invitation | None = None
     not_after: Time | None = None
     signing_key: PublicKey | None = None
-    """The public key for the node's signatures. Only the node itself sets it, so no door accepts this field."""
+    """The public key for the node's signatures. Only the node itself sets it, so no interface accepts this field."""
 
 
 class PromoteNode(NamedTuple):
@@ -795,7 +795,7 @@ OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
     AddNode: ("signing_key",),
     CorrectTrade: tuple(name for name in CorrectTrade._fields[4:] if name != "allow_debt"),
 }
-"""Only a node sets these fields, so no door may take them from a client."""
+"""Only a node sets these fields, so no interface may take them from a client."""
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:
@@ -809,7 +809,7 @@ UNKNOWN_TYPE: Final = Malformed("unknown command type")
 
 
 # --- The commands of sessions ----------------------------------------------------------------------------------------
-# Only nodes create these commands. They are not in Command or TABLE, so no door, document or client knows them.
+# Only nodes create these commands. They are not in Command or TABLE, so no interface, document or client knows them.
 
 
 class SessionLogon(NamedTuple):
@@ -928,7 +928,7 @@ NOT_OF_SESSION: Final = Malformed("only a trading session takes requests, and on
 LoggedCommand = Command | SessionCommand | Stamped
 
 SessionStep = tuple[SessionCommand, Command | None]
-"""A session command, and the client's command in it, as a door passes them to its node.
+"""A session command, and the client's command in it, as an interface passes them to its node.
 
 The node gives the client's command a time limit, and then puts it into the SessionRequest.
 """

@@ -30,6 +30,7 @@ from raftbook.vocabulary.fields import (
     Index,
     Notional,
     OrderId,
+    Peak,
     Price,
     Quantity,
     Question,
@@ -37,7 +38,6 @@ from raftbook.vocabulary.fields import (
     Rules,
     Symbol,
     Time,
-    Tip,
     Title,
 )
 from raftbook.vocabulary.records import (
@@ -96,7 +96,7 @@ class OrderState(Struct, frozen=True, array_like=True, gc=False):
     status: OrderStatus
     stop_price: Price | None = None
     display_quantity: Quantity | None = None
-    visible_quantity: Tip = 0
+    visible_quantity: Peak = 0
     expire_time: Time | None = None
     self_trade_prevention: SelfTradePrevention = SelfTradePrevention.NONE
     list_id: Annotated[OrderId, Added(4)] | None = None

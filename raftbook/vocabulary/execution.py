@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from raftbook.vocabulary.events import Event, Indication
     from raftbook.vocabulary.records import Instrument
-    from raftbook.vocabulary.stamp_bytes import DoorRefusal
+    from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 
 
 _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "order", "events")
@@ -120,7 +120,7 @@ class ExecutedRun:
         self.skips: dict[int, tuple[str, bytes]] | None = None
         """(reason, bytes) for each skipped stamped command, by position in the run.
 
-        The bytes are the stamp's sender and number for PASSED, and the encoded refusal for REFUSED_AT_DOOR.
+        The bytes are the stamp's sender and number for PASSED, and the encoded refusal for REFUSED_AT_ADMISSION.
         """
 
 
@@ -407,5 +407,5 @@ class Report:
         """The complete execution, if `execution` was shortened (readers/long_reports.py). Otherwise None."""
         self.skipped: str | None = None
         """The reason why a stamped command was not executed (stamp_bytes.py). Its execution has no events then."""
-        self.refusal: DoorRefusal | None = None
-        """The door's refusal, if `skipped` is REFUSED_AT_DOOR."""
+        self.refusal: AdmissionRefusal | None = None
+        """The interface's refusal, if `skipped` is REFUSED_AT_ADMISSION."""

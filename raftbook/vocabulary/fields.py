@@ -461,7 +461,7 @@ class Unit(Enum):
     """10**-price_decimals: the floor or the cap of a contract. It counts from zero, and may be negative."""
     QUANTITY = auto()
     """10**-quantity_decimals."""
-    TIP = auto()
+    PEAK = auto()
     """A quantity that JSON shows only for iceberg orders, after their `display_quantity`."""
     NOTIONAL = auto()
     """10**-(price_decimals + quantity_decimals)."""
@@ -475,7 +475,7 @@ Price = Annotated[int, Unit.PRICE]
 TickSize = Annotated[int, Unit.TICK]
 Bound = Annotated[int, Unit.BOUND]
 Quantity = Annotated[int, Unit.QUANTITY]
-Tip = Annotated[int, Unit.TIP]
+Peak = Annotated[int, Unit.PEAK]
 Notional = Annotated[int, Unit.NOTIONAL]
 Percent = Annotated[int, Unit.PERCENT]
 Fee = Annotated[int, Unit.FEE]

@@ -1,8 +1,8 @@
 # Compiled with mypyc.
-"""Stamps in the log. A stamp comes before the unchanged bytes of its command, or before a door's refusal of it.
+"""Stamps in the log. A stamp comes before the unchanged bytes of its command, or before an interface's refusal of it.
 
 stamp     STAMPED, sender (8 bytes), number (4), after (4), until (4, in minutes); all little-endian
-refusal   REFUSED, the fields of a DoorRefusal in MessagePack
+refusal   REFUSED, the fields of a AdmissionRefusal in MessagePack
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ TOO_LATE: Final = "too_late"
 TOO_EARLY: Final = "too_early"
 PASSED: Final = "not_held"
 """The stamp's number is already used up. A client sees this reason only if the node no longer has the first report."""
-REFUSED_AT_DOOR: Final = "refused"
+REFUSED_AT_ADMISSION: Final = "refused"
 
 
 @final
-class DoorRefusal(NamedTuple):
+class AdmissionRefusal(NamedTuple):
     """Enters the log in place of a stamped command that is invalid or forbidden, and uses up its number.
 
     `key_id` is the API key that may read this refusal. Its space in the intake is charged to `charged_account`.
@@ -47,16 +47,18 @@ class DoorRefusal(NamedTuple):
     field: str | None
 
 
-def encode_refusal(refusal: DoorRefusal) -> bytes:
+def encode_refusal(refusal: AdmissionRefusal) -> bytes:
     return bytes([REFUSED]) + msgpack.encode(refusal)
 
 
-def decode_refusal(raw: bytes) -> DoorRefusal:
+def decode_refusal(raw: bytes) -> AdmissionRefusal:
     """Decodes bytes that begin with REFUSED. Never raises."""
     try:
-        return DoorRefusal(*msgpack.decode(raw[1:], type=tuple[str, str, int, str, str, str | None]))
+        return AdmissionRefusal(*msgpack.decode(raw[1:], type=tuple[str, str, int, str, str, str | None]))
     except ValueError:
-        return DoorRefusal("", "", 400, "malformed", "a node refused this command, and its reason cannot be read", None)
+        return AdmissionRefusal(
+            "", "", 400, "malformed", "a node refused this command, and its reason cannot be read", None
+        )
 
 
 def minute_of(time: int) -> int:

@@ -30,7 +30,7 @@ class Stamp(NamedTuple):
 
 
 class Stamped(NamedTuple):
-    """A stamped command in the log. `content` is the encoded command, or a door's refusal of it."""
+    """A stamped command in the log. `content` is the encoded command, or an interface's refusal of it."""
 
     stamp: Stamp
     content: bytes

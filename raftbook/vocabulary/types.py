@@ -233,14 +233,14 @@ INVITATIONS_KEPT_NS: Final = 24 * 60 * 60 * 1_000_000_000
 MOST_CANCEL_AFTER_S: Final = 86_400
 """The longest `timeout_s` of a `cancel_after`: one day."""
 
-TIPS_BEYOND_ALLOWANCE: Final = "the icebergs of the account would hold"
+PEAKS_BEYOND_ALLOWANCE: Final = "the icebergs of the account would hold"
 """The start of the `detail` of an iceberg refusal, to distinguish it from other `too_many_open_orders` refusals."""
 
-MOST_TIPS: Final = 100
+MOST_PEAKS: Final = 100
 """The quantity of an iceberg order is at most this many times its `display_quantity`.
 
-Each displayed part (tip) needs a separate trade, so this limits the number of trades. Binance has such a limit too (the
-filter ICEBERG_PARTS).
+Each displayed part (peak) needs a separate trade, so this limits the number of trades. Binance has such a limit too
+(the filter ICEBERG_PARTS).
 """
 
 SECOND_NS: Final = 1_000_000_000

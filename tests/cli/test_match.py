@@ -118,7 +118,7 @@ class TestStops:
 
 
 class TestIcebergs:
-    def test_an_iceberg_shows_only_its_tip_and_loses_priority_on_each_refresh(self):
+    def test_an_iceberg_shows_only_its_peak_and_loses_priority_on_each_refresh(self):
         events = match(
             order("a1", "sell", "100", "7", display_quantity="3"),
             order("a2", "sell", "100", "1"),

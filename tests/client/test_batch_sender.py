@@ -12,7 +12,7 @@ from raftbook.client.sender import MARGIN_NS
 from raftbook.client.transport.failures import HeldUpError, would_overtake
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp
-from tests.client.test_sender import AT_THE_DOOR, BUSY, DOWN, FORBIDDEN, LOST, NEW, NO_STAMP, REPLACE, World, report
+from tests.client.test_sender import AT_ADMISSION, BUSY, DOWN, FORBIDDEN, LOST, NEW, NO_STAMP, REPLACE, World, report
 
 CALL, ONCE, PIPELINE = Mode.CALL, Mode.ONCE, Mode.PIPELINE
 DRAINING = ProblemError(503, "draining", "it stops")
@@ -121,7 +121,7 @@ class TestRequests:
 
     @pytest.mark.parametrize(
         ("has_stamps", "answer", "wait_s"),
-        [(False, report("accepted"), 0), (False, AT_THE_DOOR, 2), (True, AT_THE_DOOR, 0)],
+        [(False, report("accepted"), 0), (False, AT_ADMISSION, 2), (True, AT_ADMISSION, 0)],
     )
     def test_after_a_failover_a_pipeline_resumes_concurrent_requests_once_a_command_executes(
         self, has_stamps, answer, wait_s

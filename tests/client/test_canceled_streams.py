@@ -124,11 +124,11 @@ def test_a_canceled_close_still_ends_subscriptions_of_an_in_memory_exchange():
         for iterations in range(4):
             connection = await client._connection.streams().open()
             await connection.send({"op": "subscribe", "channel": "orders", "account": "alice"})
-            visit = connection._conversation._visit
-            assert visit.subscriptions
+            channel = connection._conversation._channel
+            assert channel.subscriptions
             await cancel_after(iterations + 1, connection.close())
             await asyncio.sleep(0.01)
-            assert not visit.subscriptions, iterations
+            assert not channel.subscriptions, iterations
 
     with raftbook.in_memory("spot") as exchange:
         exchange._runner.run(cancel_each_close(exchange._original))

@@ -7,9 +7,9 @@ import asyncio
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.serving.service.exchange_service import Visit
+from raftbook.serving.service.exchange_service import CommandChannel
 from raftbook.serving.service.feeds.delivery import Delivery
-from raftbook.serving.service.on_node import NodeVisit
+from raftbook.serving.service.on_node import NodeChannel
 from tests.client.commands import new, numbered
 from tests.client.test_feeds import said, scripted, snapshot
 from tests.support.sample_orders import ACME
@@ -78,7 +78,7 @@ async def test_a_reconnected_book_stays_stale_until_it_has_the_missed_updates(
 
     monkeypatch.setattr(Delivery, "_catch_up", after_other_reads)
     if is_old:
-        monkeypatch.setattr(NodeVisit, "after_catch_up", Visit.after_catch_up)
+        monkeypatch.setattr(NodeChannel, "after_catch_up", CommandChannel.after_catch_up)
     link.bytes_per_s = 50_000
     async with far.local_book("ACME") as book:
         link.listener.cut(refuse=True)

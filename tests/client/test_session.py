@@ -240,7 +240,7 @@ async def test_an_open_connection_starts_stamping_commands_after_a_cluster_upgra
 async def test_a_session_cancels_the_orders_that_its_dead_node_has_left_before_it_sends_new_ones(
     client, nodes, monkeypatch
 ):
-    monkeypatch.setattr("raftbook.serving.service.exchange_service.Visit.cancel_on_close", lambda *_: None)
+    monkeypatch.setattr("raftbook.serving.service.exchange_service.CommandChannel.cancel_on_close", lambda *_: None)
     async with client.session(cancel_on_disconnect="alice") as session:
         await session.submit(new("old"))
         await session.submit(new("bobs", account="bob"))

@@ -8,19 +8,19 @@ from itertools import count
 import pytest
 
 from raftbook.client.transport.pacing import Throttle, retry_after_s
-from raftbook.client.transport.stay import CALM_S, Probes, Stay, Trouble
+from raftbook.client.transport.stay import CALM_S, FailoverPolicy, Probes, Trouble
 
 STALE, SILENT, SLOW, BEHIND = Trouble
 UNREADY = Probes(other_s=0.01)
 
 
-def troubled(trouble: Trouble, moves=None) -> Stay:
-    stay = Stay(Counter() if moves is None else moves, 0)
+def troubled(trouble: Trouble, moves=None) -> FailoverPolicy:
+    stay = FailoverPolicy(Counter() if moves is None else moves, 0)
     stay.note(trouble, 0, is_present=True)
     return stay
 
 
-def due_at(stay: Stay) -> float:
+def due_at(stay: FailoverPolicy) -> float:
     return next(step / 4 for step in count() if stay.due(step / 4))
 
 
@@ -88,7 +88,7 @@ def test_a_trouble_that_has_passed_does_not_delay_the_search_for_the_next_one(ea
 @pytest.mark.parametrize(("calm_s", "wait_s"), [(CALM_S - 1, 12), (CALM_S, 1.5)])
 def test_a_move_has_helped_once_the_new_connection_was_calm_for_long_enough(calm_s, wait_s):
     moves = Counter({SLOW: 3})
-    Stay(moves, 0).note(SLOW, calm_s, is_present=False)
+    FailoverPolicy(moves, 0).note(SLOW, calm_s, is_present=False)
     assert due_at(troubled(SLOW, moves)) == wait_s
 
 

@@ -48,7 +48,7 @@ def give_new_keys(cluster, *node_ids: str) -> None:
 def forget_handovers(cluster) -> None:
     """As if an older release had changed the voters."""
     for node in cluster.nodes.values():
-        node._handover_keeper._by_text.clear()
+        node._handover_signer._by_text.clear()
 
 
 async def test_a_client_with_one_node_url_gets_a_voter_list_signed_by_all_voters(cluster):

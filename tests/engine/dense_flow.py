@@ -179,7 +179,7 @@ class DenseFlow:
             post_only=lasts and not stop and self.numbers.random() < 0.15,
             not_after=self._not_after(time),
             stop_price=self._price(instrument, Side.SELL if side is Side.BUY else Side.BUY) if stop else None,
-            display_quantity=self._tip(instrument) if lasts and self.numbers.random() < 0.35 else None,
+            display_quantity=self._peak(instrument) if lasts and self.numbers.random() < 0.35 else None,
             expire_time=self._expire_time(time) if time_in_force is TimeInForce.GTD else None,
             self_trade_prevention=self._mode(),
         )
@@ -234,7 +234,7 @@ class DenseFlow:
         if chance() < (0.4 if untriggered else 0.02):
             changes["stop_price"] = self._price(instrument, side)
         if chance() < (0.2 if target is not None and target.display_quantity is not None else 0.03):
-            changes["display_quantity"] = self._tip(instrument) if chance() < 0.7 else Number(0, 0)
+            changes["display_quantity"] = self._peak(instrument) if chance() < 0.7 else Number(0, 0)
         if chance() < (0.3 if target is not None and target.time_in_force is TimeInForce.GTD else 0.02):
             changes["expire_time"] = self._expire_time(time)
         if not changes or chance() < 0.3:
@@ -312,7 +312,7 @@ class DenseFlow:
         lots = self._one_of({1: 3, 2: 3, 3: 3, 5: 3, 8: 2, 12: 2, 40: 1})
         return Number(lots * instrument.lot_size.mantissa, instrument.lot_size.decimals)
 
-    def _tip(self, instrument: AddInstrument) -> Number:
+    def _peak(self, instrument: AddInstrument) -> Number:
         if self.character == "large quantities":
             return Number(self.numbers.choice((1, 2**58, 2**59, 2**60)), 0)
         lots = self._one_of({1: 4, 2: 4, 3: 2, 5: 1})

@@ -182,8 +182,8 @@ class OrdersNear:
         order = choice([self._resting, *icebergs, *(one for one in live if one.list_id in lists)])
         lots = order.quantity // self._instrument.lot_size
         quantity = choice((None, self._lots(max(1, lots + choice((-1, 0, 1, 6))))))
-        tip = self._lots(choice((0, 1, 1, 2, 3))) if quantity is None or self._numbers.random() < 0.3 else None
-        return [ReplaceOrder(order.account, order.order_id, None, None, quantity, display_quantity=tip)]
+        peak = self._lots(choice((0, 1, 1, 2, 3))) if quantity is None or self._numbers.random() < 0.3 else None
+        return [ReplaceOrder(order.account, order.order_id, None, None, quantity, display_quantity=peak)]
 
     def iceberg_list(self) -> list[Command]:
         """A pair of icebergs. Its entry, if it has one, may search."""

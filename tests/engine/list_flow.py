@@ -246,7 +246,7 @@ class ListFlow(DenseFlow):
             price=self._price(instrument, other_side if chance() < 0.25 else like.side) if has_price else None,
             post_only=lasts and not is_stop and chance() < 0.12,
             stop_price=self._price(instrument, other_side) if is_stop else None,
-            display_quantity=self._tip(instrument) if lasts and chance() < 0.12 else None,
+            display_quantity=self._peak(instrument) if lasts and chance() < 0.12 else None,
             expire_time=self._expire_time(time) if time_in_force is TimeInForce.GTD else None,
             self_trade_prevention=self._mode(),
         )

@@ -297,7 +297,7 @@ def render_time(nanoseconds: int) -> str:
 
 
 def _level(exchange: Exchange, side: list[OrderState], price: int, total: int | None) -> str:
-    """`6 = 1 (b1) + 5 (b2)`; of an iceberg the total counts the tip, and `2+8 hidden (b3)` shows both."""
+    """`6 = 1 (b1) + 5 (b2)`; of an iceberg the total counts the peak, and `2+8 hidden (b3)` shows both."""
     queue = []
     for order in side:
         if order.price == price:

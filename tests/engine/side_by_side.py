@@ -182,7 +182,7 @@ class SideBySide:
 
 
 def assert_equal_sessions(exchange: Exchange, naive: NaiveExchange) -> None:
-    """All that a door can read of them."""
+    """All that an interface can read of them."""
     _assert_equal("sessions", exchange.sessions.records(), [one.record for one in naive.sessions.sessions])
     for expected in naive.sessions.sessions:
         record = expected.record

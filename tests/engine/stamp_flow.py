@@ -1,4 +1,4 @@
-"""Stamps for the commands of a flow, with copies that come early, late or twice, and with refusals of doors."""
+"""Stamps for the commands of a flow, with copies that come early, late or twice, and with refusals of interfaces."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from random import Random
 
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import Command, Malformed
-from raftbook.vocabulary.stamp_bytes import MINUTE, DoorRefusal, encode_refusal, minute_of
+from raftbook.vocabulary.stamp_bytes import MINUTE, AdmissionRefusal, encode_refusal, minute_of
 from raftbook.vocabulary.stamps import Stamp, Stamped
 
-REFUSAL = encode_refusal(DoorRefusal("alice001", "alice", 403, "forbidden", "not for bob", None))
+REFUSAL = encode_refusal(AdmissionRefusal("alice001", "alice", 403, "forbidden", "not for bob", None))
 
 
 class StampFlow:

@@ -104,7 +104,7 @@ odd_quantities = st.sampled_from(
     ]
 )
 quantities = weighted((9, lots), (1, odd_quantities))
-tips = st.integers(1, 4).map(lambda quantity: Number(quantity, 0))
+peaks = st.integers(1, 4).map(lambda quantity: Number(quantity, 0))
 accounts = st.sampled_from(ACCOUNTS)
 symbols = st.sampled_from(["ACME"] * 7 + ["BTC-EUR"] * 2 + ["NONE"])
 sides = st.sampled_from(Side)
@@ -134,7 +134,7 @@ def orders(draw, *order_types: OrderType):
         post_only=lasts and not stop and draw(st.sampled_from((False, False, False, True))),
         not_after=draw(lifetimes),
         stop_price=draw(prices) if stop else None,
-        display_quantity=draw(perhaps(tips)) if lasts else None,
+        display_quantity=draw(perhaps(peaks)) if lasts else None,
         expire_time=draw(st.integers(-1, 30)) if time_in_force is TimeInForce.GTD else None,
         self_trade_prevention=draw(modes),
     )
@@ -155,7 +155,7 @@ whole_changes = st.fixed_dictionaries(
         "price": prices,
         "quantity": quantities,
         "stop_price": prices,
-        "display_quantity": weighted((3, tips), (1, st.just(Number(0, 0)))),
+        "display_quantity": weighted((3, peaks), (1, st.just(Number(0, 0)))),
         "expire_time": st.integers(-1, 30),
     },
 )

@@ -243,7 +243,7 @@ class TestInvariantCheck:
             ("registry.in_books['ACME']['nobody'] = alice.in_books['ACME']", "an instrument knows no other accounts"),
             # Limits.
             ("alice.order_count += 1", "its live orders and their tips are counted"),
-            ("alice.later_tips -= 1", "its live orders and their tips are counted"),
+            ("alice.later_peaks -= 1", "its live orders and their tips are counted"),
             ("registry.limits.used_until['alice'] = 2**62", "it uses an allowance only if it has one"),
             # API keys.
             ("keys.most_keys = 3", "a bounded number of keys"),

@@ -117,7 +117,7 @@ def all_events():
 
 @pytest.mark.parametrize("path", SCRIPTS, ids=lambda path: path.stem)
 def test_the_result_of_a_single_event_command_mentions_only_its_own_order(path: Path):
-    """So the desk need not hide anything in its report."""
+    """So the service need not hide anything in its report."""
     for execution in executions_of(path):
         if execution.event_count == 1 and execution.order is not None:
             assert execution.events[0].order.order_id == execution.order.order_id

@@ -100,7 +100,7 @@ async def test_an_instance_gets_its_freshness_proof_from_the_third_node_if_the_s
 async def test_an_instance_leaves_a_node_that_flaps_between_stale_and_fresh(venue):
     instance = await venue.instance()
     liar = instance.source
-    for subscriber in list(venue.apps[liar].desk.stale_notices._subscribers.values()):
+    for subscriber in list(venue.apps[liar].exchange_service.stale_notices._subscribers.values()):
         for since in 1, None, 1, None:
             subscriber.tell(since)
     await asyncio.sleep(3)

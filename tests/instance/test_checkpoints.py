@@ -175,7 +175,7 @@ async def test_a_hung_voter_does_not_delay_a_checkpoint(venue, monkeypatch):
 
     monkeypatch.setattr(CheckpointWatch, "_ask", ask_or_hang)
     watch, began = (
-        CheckpointWatch(venue.leader, TapeHandlers(venue.apps[next(iter(venue.apps))].desk, venue.leader)),
+        CheckpointWatch(venue.leader, TapeHandlers(venue.apps[next(iter(venue.apps))].exchange_service, venue.leader)),
         clock(),
     )
     note = await watch._collect(venue.leader.log_time_now // 10**9)

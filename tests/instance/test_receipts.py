@@ -212,7 +212,7 @@ async def test_a_node_serves_checkpoints_and_block_hashes_for_recent_tree_sizes(
 async def test_the_digest_of_large_books_queues_behind_other_large_reads(venue, client):
     venue.enter(*(f"bob sell 1 ACME @ 900 id=s{number}" for number in range(SMALL_READING + 1)))
     await asyncio.sleep(1)
-    async with venue.apps[client.url].desk.slices.reading("another client", SMALL_READING + 1):
+    async with venue.apps[client.url].exchange_service.slices.reading("another client", SMALL_READING + 1):
         large = asyncio.create_task(client.get("/v1/checkpoint", {"books": "true"}))
         await client.get("/v1/checkpoint")
         await asyncio.sleep(0.2)

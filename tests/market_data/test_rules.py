@@ -218,7 +218,7 @@ def test_orders_canceled_by_self_trade_prevention_leave_the_book(session):
 
 @pytest.fixture
 def queue(session) -> FollowedSession:
-    """An iceberg ahead of another order; 5 of it have traded, of its second tip 3 are left."""
+    """An iceberg ahead of another order; 5 of it have traded, of its second peak 3 are left."""
     session.run_lines("""
         a sell 20 ACME @ 10 id=1 display=4 gtd expire=90
         c sell 9 ACME @ 10 id=2
@@ -317,7 +317,7 @@ def test_an_uncross_trades_icebergs_on_both_sides_by_their_visible_quantity(sess
     """)
     assert (bids(session), asks(session)) == ([(1, 12, 4), (2, 12, 5)], [(3, 10, 3)])
     update = session.run_lines("uncross ACME")
-    # 3 off the first tip, its last 1, whose successor joins the back, then 2 off the second order.
+    # 3 off the first peak, its last 1, whose successor joins the back, then 2 off the second order.
     assert [trade.quantity for trade in update.trades] == [3, 1, 2]
     assert (bids(session), asks(session)) == ([(2, 12, 3), (1, 12, 4)], [])
     assert update.status is TradingStatus.TRADING

@@ -1,4 +1,4 @@
-"""Each door serves a client whose clock is right, though the clock of one node is wrong."""
+"""Each interface serves a client whose clock is right, though the clock of one node is wrong."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def config_of(node_count):
 
 
 def set_clock(monkeypatch, n1, wrong, ahead_s):
-    """Moves the clock of the node `wrong`, as the members and the doors of n1 see it."""
+    """Moves the clock of the node `wrong`, as the members and the interfaces of n1 see it."""
     cluster, ahead_ns = n1.cluster_nodes, ahead_s * SECOND_NS
     cluster[wrong]._member._wall_clock_ns = lambda: cluster.wall_clock_ns() + ahead_ns
 
@@ -78,14 +78,14 @@ async def test_fix_sessions_keep_working_and_use_the_correct_sending_time(monkey
 async def test_a_fix_logon_is_checked_against_the_nodes_current_clock(monkeypatch):
     async with Venue(config_of(2)) as venue:
         client = await venue.connect()
-        await until(lambda: venue.door._connections)
+        await until(lambda: venue.interface._connections)
         set_clock(monkeypatch, venue.node, "n1", -600)
         client.writer.write(wire(f"35=A|98=0|108=30|{client.names}|34=1|52={stamp(time.time() - 600)}"))
         assert await client.next() == "35=A|98=0|108=30"
 
 
 @pytest.mark.parametrize("ahead_s", [-10, 600])
-async def test_the_binance_door_uses_the_clock_of_the_majority(monkeypatch, ahead_s):
+async def test_the_binance_interface_uses_the_clock_of_the_majority(monkeypatch, ahead_s):
     node = MemoryNode(config_of(3))
     async with open_market(node) as client:
         set_clock(monkeypatch, node, "n1", ahead_s)

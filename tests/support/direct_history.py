@@ -32,7 +32,7 @@ def _temporary_store() -> Store:
 
 
 class DirectHistory(MemoryHistory):
-    """It has what NodeService calls of a HistoryKeeper."""
+    """It has what NodeService calls of a HistoryClient."""
 
     footprint = None
 

@@ -1,4 +1,4 @@
-"""FIX messages as text with `|` between the fields. It shares no code with the door."""
+"""FIX messages as text with `|` between the fields. It shares no code with the interface."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The FIX door before a MemoryNode, and a client that is written by hand."""
+"""The FIX acceptor before a MemoryNode, and a client that is written by hand."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import re
 import socket
 import time
 
-from raftbook.extras.fix.acceptor import FixDoor
+from raftbook.extras.fix.acceptor import FixAcceptor
 from raftbook.serving.process.node_app import server_of
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
@@ -57,7 +57,7 @@ class Venue:
             self.node.execute(ACME)
         self.server = server_of(self.node, tls)
         self.app = self.server.server_state.app
-        self.door = FixDoor(self.app.desk, self.server, self._bind, self.app.fix_figures)
+        self.interface = FixAcceptor(self.app.exchange_service, self.server, self._bind, self.app.fix_figures)
         self._writers = []
 
     def _bind(self):
@@ -67,12 +67,12 @@ class Venue:
         return listener
 
     async def __aenter__(self):
-        self.door.start()
+        self.interface.start()
         self._serving = asyncio.create_task(self.server.serve([]))
         return self
 
     async def __aexit__(self, *_):
-        self.door.stop()
+        self.interface.stop()
         for writer in self._writers:
             writer.transport.abort()
         self.server.should_exit = True

@@ -27,7 +27,7 @@ import msgspec
 
 from raftbook.basics import child_processes
 from raftbook.cluster.config import member_settings
-from raftbook.cluster.node import history_client as history_keeper
+from raftbook.cluster.node import history_client
 from raftbook.extras.local_cluster import peer_routes
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from raftbook.records.history.worker import process as history_process
@@ -86,7 +86,7 @@ def _run(arguments: list[str], folder: str, environment: dict[str, str], stdin: 
     if EVERY_LOG_IS_LARGE in environment:
         member_settings.STOP_SNAPSHOT_LOG_BYTES = 0
         node_process.SNAPSHOT_S = 600.0
-    history_keeper.subprocess = SimpleNamespace(Popen=ForkedHistory, DEVNULL=None)
+    history_client.subprocess = SimpleNamespace(Popen=ForkedHistory, DEVNULL=None)
     runpy.run_module("cli", run_name="__main__", alter_sys=False)
 
 
@@ -178,8 +178,8 @@ def _run_history(connection: socket.socket, settings: str, folder: Path) -> None
 
 
 def prepare_histories() -> None:
-    """From now on, nodes inside this process fork their histories. test_history_keeper.py has real starts."""
-    history_keeper.subprocess = SimpleNamespace(Popen=PreparedHistory, DEVNULL=None)
+    """From now on, nodes inside this process fork their histories. test_history_client.py has real starts."""
+    history_client.subprocess = SimpleNamespace(Popen=PreparedHistory, DEVNULL=None)
 
 
 def run_prepared(

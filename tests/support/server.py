@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def with_binance(service) -> NodeApp:
-    """The doors of a node that also serves Binance's API."""
+    """The interfaces of a node that also serves Binance's API."""
     service.config = replace(service.config, binance=BinanceConfig(enabled=True))
     return NodeApp(service)
 

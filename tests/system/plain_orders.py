@@ -16,7 +16,7 @@ LIFETIME_NS: Final = 5 * 10**9
 
 
 def plain_orders(symbol: str, account: str, seed: object, *, sets_not_after: bool = False) -> Iterator[Command]:
-    """Endless flow that every door takes: limit orders around 100.00 that often trade, and cancels of some of them.
+    """Endless flow for every interface: limit orders around 100.00 that often trade, and cancels of some of them.
 
     With `sets_not_after`, all attempts of an order end at the same time, so a refusal is final.
     """
@@ -31,7 +31,7 @@ def plain_orders(symbol: str, account: str, seed: object, *, sets_not_after: boo
         if time_in_force is TimeInForce.GTC:
             resting.append(name)
         side = draw.choice((Side.BUY, Side.SELL))
-        price = Number(10_000 + 25 * draw.randint(-8, 8), 2).in_lowest_terms()  # As the FIX door logs it.
+        price = Number(10_000 + 25 * draw.randint(-8, 8), 2).in_lowest_terms()  # As the FIX acceptor logs it.
         quantity = Number(draw.randint(1, 20), 0)
         order = NewOrder(
             symbol, account, name, side, OrderType.LIMIT, time_in_force, price, quantity, 0.8 < kind <= 0.9

@@ -1,7 +1,8 @@
 """The end of every system test: the nodes are stopped, and what they left on disk is executed again.
 
 So the checks rely on nothing that a node says. A node that has compacted its log is compared by its snapshots and
-digests alone. Then another one must be a witness that has kept everything, for raftbook/extras/local_cluster/log_check.py.
+digests alone. Then another one must be a witness that has kept everything, for
+raftbook/extras/local_cluster/log_check.py.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from raftbook.vocabulary.types import Side
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from raftbook.extras.local_cluster.interfaces import HttpDoor
+    from raftbook.extras.local_cluster.interfaces import HttpInterface
     from tests.system.clients import Clients
     from tests.system.system_cluster import SystemCluster
 
@@ -85,7 +86,7 @@ async def stop_and_replay(cluster: SystemCluster) -> tuple[int, list[ReplayedLog
     return index, logs
 
 
-async def check_against_logs(cluster: SystemCluster, clients: Clients | HttpDoor) -> list[ReplayedLog]:
+async def check_against_logs(cluster: SystemCluster, clients: Clients | HttpInterface) -> list[ReplayedLog]:
     """Stops the nodes, and compares their logs with what the clients were told. Returns what their folders gave."""
     await cluster.wait_for_rest()
     verification = await clients.at(cluster.node_ids[0]).verify()

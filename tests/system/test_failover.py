@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface
 from tests.support.waiting import until
 from tests.system.clients import PATIENT_WAIT_S, Clients, new_order
 from tests.system.raftbook_command import raftbook
@@ -54,7 +54,7 @@ async def test_trading_survives_killing_or_pausing_a_follower_the_leader_or_all_
         await check_against_logs(cluster, clients)
 
 
-class PatientDoor(HttpDoor):
+class PatientInterface(HttpInterface):
     """A slow machine does not leave it in doubt."""
 
     async def send(self, node_id, records, wait_s=PATIENT_WAIT_S):
@@ -68,7 +68,7 @@ async def test_a_rolling_restart_leaves_no_order_with_an_unknown_outcome(make_cl
     """
     cluster = make_cluster()
     await cluster.start_and_elect()
-    async with Clients(cluster, door=PatientDoor) as clients:
+    async with Clients(cluster, interface=PatientInterface) as clients:
         async with clients.trading():
             await clients.progress()
             for node_id in cluster.node_ids:

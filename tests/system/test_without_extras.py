@@ -1,4 +1,4 @@
-"""A venue runs from a copy of the source that lacks all that ARCHITECTURE.md marks OPTIONAL."""
+"""A venue runs from a copy of the source that lacks both folders `extras`."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ import pytest
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from tests.system.raftbook_command import environment
 from tests.system.system_cluster import DEADLINE_S
-from tests.test_architecture import MODULES, OPTIONAL, ROOT, within
+from tests.test_architecture import EXTRAS, MODULES, ROOT, within
 
-pytestmark = pytest.mark.long
+pytestmark = pytest.mark.system
 
 ALICE = """
 import os, signal, sys, raftbook
@@ -28,21 +28,16 @@ with raftbook.Instance(sys.argv[1], account="alice") as alice:
 """
 
 
-def copy_without_optional_files(folder):
+def copy_without_extras(folder):
     for package in ("raftbook", "cli", "cluster_configs"):
         shutil.copytree(ROOT / package, folder / package, ignore=shutil.ignore_patterns("*.so", "__pycache__"))
-    for name in OPTIONAL:
-        path = folder / name.replace(".", "/")
-        if path.is_dir():
-            shutil.rmtree(path)
-        else:
-            path.with_suffix(".py").unlink(missing_ok=True)
-    (folder / "raftbook.extras.bench.py").write_text("raise ImportError")  # Hides the installed package.
-    assert len([*folder.glob("*/**/*.py")]) == sum(not within(module.name, OPTIONAL) for module in MODULES)
+    for name in EXTRAS:
+        shutil.rmtree(folder / name.replace(".", "/"))
+    assert len([*folder.glob("*/**/*.py")]) == sum(not within(module.name, EXTRAS) for module in MODULES)
 
 
 async def test_three_nodes_and_two_instances_trade_through_a_failover(tmp_path):
-    copy_without_optional_files(tmp_path / "source")
+    copy_without_extras(tmp_path / "source")
     variables = {"PYTHONPATH": os.fspath(tmp_path / "source")}
 
     def python(*arguments, exit_code=0):
@@ -51,7 +46,7 @@ async def test_three_nodes_and_two_instances_trade_through_a_failover(tmp_path):
         assert ended.returncode == exit_code, ended.stderr
         return ended.stdout + ended.stderr if exit_code else ended.stdout
 
-    assert "No module named 'raftbook.sandbox'" in python("-c", "import raftbook.sandbox", exit_code=1)
+    assert "No module named 'raftbook.extras'" in python("-c", "import raftbook.sandbox", exit_code=1)
     assert "Start here" in python("-m", "raftbook", "--help")
 
     with LocalCluster(tmp_path / "venue") as cluster:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface
 from raftbook.extras.local_cluster.peer_network import PeerNetwork
 from raftbook.extras.local_cluster.traders import Trader
 from raftbook.vocabulary.commands import NewOrder
@@ -47,9 +47,11 @@ class Partition(NamedTuple):
         return [problem for problem, holds in claims.items() if not holds]
 
 
-async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: Callable[[str], None]) -> Partition:
+async def cut_and_heal(
+    network: PeerNetwork, interface: HttpInterface, symbol: str, say: Callable[[str], None]
+) -> Partition:
     """Cuts the leader off, sends it an order, reconnects it, and awaits the result. `say` gets progress messages."""
-    cluster, (alice, bob, carol) = door.cluster, ACCOUNTS
+    cluster, (alice, bob, carol) = interface.cluster, ACCOUNTS
 
     def order(account: str, side: Side) -> NewOrder:
         new = NewOrder(
@@ -58,7 +60,7 @@ async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: C
         return new._replace(not_after=time.time_ns() + LIFETIME_NS)
 
     async def last_trade_id() -> int:
-        trades = await door.at(successor).trades(symbol, limit=1, consistency="linearizable")
+        trades = await interface.at(successor).trades(symbol, limit=1, consistency="linearizable")
         return trades[0]["trade_id"] if trades else 0
 
     lone = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
@@ -68,22 +70,22 @@ async def cut_and_heal(network: PeerNetwork, door: HttpDoor, symbol: str, say: C
     successor = await cluster.wait_for_leader(deadline_s=DEADLINE_S, other_than=lone)
     trades_before = await last_trade_id()
 
-    (attempt,) = await door.send(lone, door.ledger.add([order(alice, Side.BUY)]))
+    (attempt,) = await interface.send(lone, interface.ledger.add([order(alice, Side.BUY)]))
     answer = attempt.report["status"] if attempt.report else attempt.outcome
     say(f"{lone} is cut off, Alice's order there is {answer}")
     # Force one trade: at a low --rate, the other traders may all be idle during the partition.
     crossing = iter([order(bob, Side.SELL), order(carol, Side.BUY)])
-    await Trader(door, successor, crossing, math.inf).run(asyncio.Event())
+    await Trader(interface, successor, crossing, math.inf).run(asyncio.Event())
     await asyncio.sleep(PENDING_S)
     trades = await last_trade_id() - trades_before
-    index = (await door.at(successor).node())["applied_index"]
+    index = (await interface.at(successor).node())["applied_index"]
 
     network.heal()
     seconds = round(time.monotonic() - cut_at, 1)
     say(f"the partition is healed, {lone} catches up")
     await cluster.wait_for_ready(lone, deadline_s=DEADLINE_S)
     if answer == "pending":
-        await door.collect(lone, [attempt])
+        await interface.collect(lone, [attempt])
     accepted_at = attempt.answer.log_index if attempt.answer and attempt.answer.is_accepted else None
     say("trading")
     return Partition(lone, successor, seconds, answer, trades, index, accepted_at)

@@ -21,7 +21,7 @@ from cli.extras.demo.partition import ACCOUNTS, Partition, cut_and_heal
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import TRIAL_HISTORY, LimitsConfig
 from raftbook.extras.local_cluster import peer_routes
-from raftbook.extras.local_cluster.interfaces import HttpDoor, InstanceDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface, InstanceInterface
 from raftbook.extras.local_cluster.ledger import Ledger
 from raftbook.extras.local_cluster.local_cluster import LocalCluster, funded_market
 from raftbook.extras.local_cluster.log_check import LogCheck, check_logs, read_log
@@ -90,23 +90,25 @@ class Run:
         """The symbol whose book the demo displays."""
         return self.cluster.config.instruments[0].symbol
 
-    def door(self) -> HttpDoor:
-        return HttpDoor(self.cluster, self.ledger, collects=True, timeout_s=ANSWER_S)
+    def interface(self) -> HttpInterface:
+        return HttpInterface(self.cluster, self.ledger, collects=True, timeout_s=ANSWER_S)
 
-    def add_traders(self, at_nodes: HttpDoor, at_instance: HttpDoor, seed: int, commands_per_s: float) -> None:
+    def add_traders(
+        self, at_nodes: HttpInterface, at_instance: HttpInterface, seed: int, commands_per_s: float
+    ) -> None:
         """Adds traders for each node, and one for the participant's instance. They share the rate `commands_per_s`."""
         homes = [(at_nodes, node_id) for node_id in self.cluster.node_ids for _ in range(TRADERS_PER_NODE)]
         homes.append((at_instance, INSTANCE))
-        for number, (door, home) in enumerate(homes):
+        for number, (interface, home) in enumerate(homes):
             flow = OrderFlow(seed + number, (self.symbol,), accounts_of(number), client_order_id_prefix=f"{number}-")
-            self.traders.append(Trader(door, home, flow, commands_per_s / len(homes)))
+            self.traders.append(Trader(interface, home, flow, commands_per_s / len(homes)))
 
     async def cut_leader_off(self) -> None:
         def say(phase: str) -> None:
             self.phase = phase
 
-        async with HttpDoor(self.cluster, self.ledger, timeout_s=ANSWER_S) as door:
-            self.partition = await cut_and_heal(self.network, door, self.symbol, say)
+        async with HttpInterface(self.cluster, self.ledger, timeout_s=ANSWER_S) as interface:
+            self.partition = await cut_and_heal(self.network, interface, self.symbol, say)
 
     async def fail_over(self, *, in_order: bool = False) -> None:
         """Kills the leader. Returns when another node leads, and the killed node is back and has caught up.
@@ -271,14 +273,14 @@ async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url
     """Runs traders and failovers at the same time, until the time is up or the recorded flow has ended."""
     run.phase = "trading"
     stop = asyncio.Event()
-    at_instance = InstanceDoor(run.cluster, run.ledger, instance_url, timeout_s=ANSWER_S)
-    async with run.door() as door, at_instance:
+    at_instance = InstanceInterface(run.cluster, run.ledger, instance_url, timeout_s=ANSWER_S)
+    async with run.interface() as interface, at_instance:
         if recorded:
             flow = (command._replace(not_after=time.time_ns() + RECORDED_LIFETIME_NS) for command in recorded)
             # Node n2 is probably a follower, which is fine: every node takes orders.
-            run.traders.append(Trader(door, "n2", flow, math.inf))
+            run.traders.append(Trader(interface, "n2", flow, math.inf))
         else:
-            run.add_traders(door, at_instance, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
+            run.add_traders(interface, at_instance, plan.seed, min(plan.commands_per_s, MAX_COMMANDS / plan.seconds))
         trading = asyncio.gather(*(trader.run(stop) for trader in run.traders))
         killing = asyncio.create_task(_fail_leaders(plan, run, trading))
         try:

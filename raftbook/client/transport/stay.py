@@ -49,7 +49,7 @@ class Probes(NamedTuple):
         return than_s > 2 * self.other_s + MARGIN_S
 
 
-class Stay:
+class FailoverPolicy:
     """The troubles of one connection. The caller reports them, and searches for another node when one is `due`.
 
     Each move that does not help doubles the wait before the next search. So does each search after which it stays.

@@ -16,7 +16,7 @@ from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
 
 
-class FeedKeeper:
+class FeedUpdater:
     """Updates `feed` with each applied entry. Use it only on the node's event loop."""
 
     def __init__(

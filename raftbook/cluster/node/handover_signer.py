@@ -66,7 +66,7 @@ def _list_of(table: _Table, cluster_id: str) -> Voters:
     return Voters.of_keys(cluster_id, voters_version(table.values()), keys_of_voters(table.values()))
 
 
-class HandoverKeeper:
+class HandoverSigner:
     """Signs, exchanges and stores handovers. Use it only on the node's event loop.
 
     `on_disk` runs a function in the thread that writes the node's files.

@@ -109,7 +109,7 @@ class Writer(Protocol):
     def is_closing(self) -> bool: ...
 
 
-class HistoryKeeper:
+class HistoryClient:
     """Runs the history process, restarts it, and sends it events and queries. Use it only on the node's event loop."""
 
     def __init__(

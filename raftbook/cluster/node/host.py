@@ -14,7 +14,7 @@ from random import Random
 from raftbook.basics.garbage_collector import RegularLooks
 from raftbook.basics.systems import CAN_FORK
 from raftbook.cluster.node.forked_child import Fork, ForkedWriter, WriterInPlace
-from raftbook.cluster.node.history_client import HistoryKeeper
+from raftbook.cluster.node.history_client import HistoryClient
 from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.node.log_writer import Worker, WorkerThread
 from raftbook.cluster.node.snapshots import Prepare, prepare
@@ -41,5 +41,5 @@ class Host:
     log_worker: Worker = field(default_factory=WorkerThread)
     fork: Fork = ForkedWriter if CAN_FORK else WriterInPlace
     prepare: Prepare = prepare
-    new_history: Callable[..., HistoryKeeper] = HistoryKeeper
+    new_history: Callable[..., HistoryClient] = HistoryClient
     new_replay: Callable[..., LogReplay] = LogReplay

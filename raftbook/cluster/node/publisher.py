@@ -19,7 +19,7 @@ from raftbook.cluster.node.first_copies import FirstCopies
 from raftbook.errors import NotHeldError, NotReadyError
 from raftbook.vocabulary.execution import EntryResult, ExecutedRun, Execution, Report
 from raftbook.vocabulary.readers.long_reports import MOST_EVENTS, LongReport
-from raftbook.vocabulary.stamp_bytes import PASSED, REFUSED_AT_DOOR, decode_refusal
+from raftbook.vocabulary.stamp_bytes import PASSED, REFUSED_AT_ADMISSION, decode_refusal
 from raftbook.vocabulary.types import NO_ORIGIN
 
 
@@ -193,11 +193,11 @@ class Publisher:
             report.origin, report.sequence = run.origin, run.first_sequence + position
         else:
             report.skipped = reason
-            report.refusal = decode_refusal(about) if reason == REFUSED_AT_DOOR else None
+            report.refusal = decode_refusal(about) if reason == REFUSED_AT_ADMISSION else None
         return report
 
     def _bounded(self, run: ExecutedRun, execution: Execution) -> Report:
-        """Return an execution's report, cut to about `most_events` events. No door ever gets a longer report."""
+        """Return an execution's report, cut to about `most_events` events. No interface ever gets a longer report."""
         if execution.event_count <= self.most_events:
             return Report(run.origin, execution.sequence, execution)
         of_run = self._long.setdefault(run, {})

@@ -9,7 +9,7 @@ from raftbook.formats.json import Json, command_to_json, event_to_json
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import SESSION_COMMANDS, Command, LoggedCommand
-from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import NO_ORIGIN
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def entry_to_json(entry: LogEntry) -> Json:
     """Returns an entry as JSON, with its commands as they were sent. An invalid command has only a `detail`.
 
-    `commands[].command` has the form that the command line accepts, except for FIX session commands and a door's
+    `commands[].command` has the form that the command line accepts, except for FIX session commands and an interface's
     refusals. `commands[].stamp` is the stamp as the log has it, with a hashed sender.
     """
     decoded = entry.decode()
@@ -44,10 +44,10 @@ def entry_to_json(entry: LogEntry) -> Json:
     return json
 
 
-def logged_to_json(logged: LoggedCommand | DoorRefusal) -> Json:
-    """Like `command_to_json`, but also for FIX sessions and a door's refusals, whose JSON is only for display."""
+def logged_to_json(logged: LoggedCommand | AdmissionRefusal) -> Json:
+    """Like `command_to_json`, but also for FIX sessions and an interface's refusals, whose JSON is only for display."""
     command = without_stamp(logged)
-    if isinstance(command, DoorRefusal):
+    if isinstance(command, AdmissionRefusal):
         return {"op": "refused", "code": command.code, "detail": command.detail}
     if isinstance(command, Command):
         return command_to_json(command)

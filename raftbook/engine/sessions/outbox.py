@@ -65,7 +65,7 @@ class Outbox:
         self.spans: deque[tuple[int, int, int]] = deque()
         self.lost_below = 1
 
-    # Read-only methods that the FIX door uses.
+    # Read-only methods that the FIX acceptor uses.
 
     @property
     def count(self) -> int:

@@ -114,8 +114,8 @@ class Account:
 
     `open_orders` maps client order ids to the live orders, including untriggered stops, in order-id order. `in_books`
     groups these orders by symbol. `emptied` keeps the item of `in_books` that last became empty, since most accounts
-    come back to the same book. `balances` is keyed by asset. `order_count` and `later_tips` count against the account's
-    limits. `later_tips` counts the peaks of its icebergs, except the first peak of each.
+    come back to the same book. `balances` is keyed by asset. `order_count` and `later_peaks` count against the
+    account's limits. `later_peaks` counts the peaks of its icebergs, except the first peak of each.
     """
 
     __slots__ = (
@@ -123,7 +123,7 @@ class Account:
         "closed_orders",
         "emptied",
         "in_books",
-        "later_tips",
+        "later_peaks",
         "name",
         "open_orders",
         "order_count",
@@ -138,7 +138,7 @@ class Account:
         self.in_books: dict[str, OrdersInBook] = {}
         self.emptied: OrdersInBook | None = None
         self.order_count: i64 = 0
-        self.later_tips: i64 = 0
+        self.later_peaks: i64 = 0
         self.balances: dict[str, Balance] = {}
         out = BytesWriter()
         write_text_bytes(out, name.encode())

@@ -2,8 +2,8 @@
 """The limits of accounts, and what each account has used (SEMANTICS.md, rules 58 to 60).
 
 A command cannot be interrupted, so work is limited when an order is accepted. Each order costs its sender a request,
-and an account's live orders are limited. But iceberg refreshes (later tips) and searches of the book cause work without
-a request. They are charged to the account's *allowance*, a budget that refills with log time.
+and an account's live orders are limited. But iceberg refreshes (later peaks) and searches of the book cause work
+without a request. They are charged to the account's *allowance*, a budget that refills with log time.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.vocabulary.records import AccountLimits, UsageRecord
-from raftbook.vocabulary.types import MAX_INTEGER, SECOND_NS, TIPS_BEYOND_ALLOWANCE, Reason
+from raftbook.vocabulary.types import MAX_INTEGER, PEAKS_BEYOND_ALLOWANCE, SECOND_NS, Reason
 
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.state.account import Account
 
-LOOKS_OF_A_TIP: Final = 100
+LOOKS_OF_A_PEAK: Final = 100
 """The cost of one iceberg refresh, in looks. A look is one resting order that a search visits."""
 
 _RETURN_NS: Final = 10 * SECOND_NS
@@ -90,7 +90,7 @@ class AccountLimiter:
         allowance = self.allowance(name) if self.is_on else 0
         if allowance == 0:
             return
-        until = max(self.used_until.get(name, 0), time) + looks * _RETURN_NS // (LOOKS_OF_A_TIP * allowance)
+        until = max(self.used_until.get(name, 0), time) + looks * _RETURN_NS // (LOOKS_OF_A_PEAK * allowance)
         self.used_until[name] = min(until, MAX_INTEGER)
         if len(self.used_until) > self._most_times:
             self.used_until = self.in_use(time)
@@ -128,16 +128,16 @@ class AccountLimiter:
             f"the account may have {most} open orders in all instruments; cancel one, or ask the operator for more",
         )
 
-    def refusal_of_tips(self, name: str, account: Account | None, more: int, time: int) -> Refusal | None:
+    def refusal_of_peaks(self, name: str, account: Account | None, more: int, time: int) -> Refusal | None:
         """Return a refusal if `more` further iceberg peaks would exceed the allowance. `more` may be negative."""
-        held: int = 0 if account is None else account.later_tips
+        held: int = 0 if account is None else account.later_peaks
         used, allowance = self.used(name, time), self.allowance(name)
         if not 0 < allowance < held + more + used:
             return None
         advice = "wait some seconds" if held + more <= allowance else "show more of each iceberg"
         return Refusal(
             Reason.TOO_MANY_OPEN_ORDERS,
-            f"{TIPS_BEYOND_ALLOWANCE} {held + more} of its allowance of {allowance}, and {used} of it is used; "
+            f"{PEAKS_BEYOND_ALLOWANCE} {held + more} of its allowance of {allowance}, and {used} of it is used; "
             f"{advice}, or ask the operator for more",
         )
 
@@ -146,7 +146,7 @@ class AccountLimiter:
             name,
             0 if account is None else account.order_count,
             self.most_orders(name),
-            0 if account is None else account.later_tips,
+            0 if account is None else account.later_peaks,
             min(self.used(name, time), MAX_INTEGER),
             self.allowance(name),
             name in self.own,

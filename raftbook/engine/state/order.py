@@ -182,10 +182,10 @@ class Order:
     def resize(self, quantity: i64, display_quantity: i64) -> None:
         """Change a live order's quantity and displayed quantity.
 
-        Always use this: it updates `later_tips` and `text`.
+        Always use this: it updates `later_peaks` and `text`.
         """
-        before = later_tips(self.quantity, self.display_quantity)
-        self.account.later_tips += later_tips(quantity, display_quantity) - before
+        before = later_peaks(self.quantity, self.display_quantity)
+        self.account.later_peaks += later_peaks(quantity, display_quantity) - before
         self.quantity = quantity
         self.display_quantity = display_quantity
         self.renew_text()
@@ -359,8 +359,8 @@ class Order:
         return decode_order(out.getvalue())
 
 
-def later_tips(quantity: i64, display_quantity: i64) -> i64:
-    """The number of peaks (tips) that an iceberg displays after its first. 0 for any other order."""
+def later_peaks(quantity: i64, display_quantity: i64) -> i64:
+    """The number of peaks (peaks) that an iceberg displays after its first. 0 for any other order."""
     if display_quantity == NONE:
         return 0
     return (quantity - 1) // display_quantity

@@ -10,7 +10,7 @@ from raftbook.engine.state.account import Account, OrdersInBook
 from raftbook.engine.state.account_limits import AccountLimiter
 from raftbook.engine.state.closed_orders import ClosedOrders
 from raftbook.engine.state.expiry import Expiries
-from raftbook.engine.state.order import Order, later_tips
+from raftbook.engine.state.order import Order, later_peaks
 from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import order_names
@@ -195,7 +195,7 @@ class OrderRegistry:
         account.open_orders.add(order.client_order_id, order)
         account.order_count += 1
         if order.display_quantity != NONE:
-            account.later_tips += later_tips(order.quantity, order.display_quantity)
+            account.later_peaks += later_peaks(order.quantity, order.display_quantity)
         if order.expire_time != NONE:
             self.expiries.add(order)
 
@@ -216,7 +216,7 @@ class OrderRegistry:
         account.open_orders.pop(order.client_order_id)
         account.order_count -= 1
         if order.display_quantity != NONE:
-            account.later_tips -= later_tips(order.quantity, order.display_quantity)
+            account.later_peaks -= later_peaks(order.quantity, order.display_quantity)
         if order.expire_time != NONE:
             self.expiries.discard(order)
         group = order.group

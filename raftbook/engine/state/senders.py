@@ -13,7 +13,7 @@ from raftbook.vocabulary.stamp_bytes import (
     NAME_BYTES,
     PASSED,
     REFUSED,
-    REFUSED_AT_DOOR,
+    REFUSED_AT_ADMISSION,
     STAMP_BYTES,
     TOO_EARLY,
     TOO_LATE,
@@ -47,7 +47,7 @@ class SenderRow:
 class Senders:
     """Keeps the last stamp number of each sender, to skip commands that are duplicates or out of order.
 
-    Only `rows` is replicated state. A row is never evicted before it expires, so the doors limit new senders
+    Only `rows` is replicated state. A row is never evicted before it expires, so the interfaces limit new senders
     (serving/service/stamping.py).
     """
 
@@ -73,7 +73,7 @@ class Senders:
 
         The command is skipped if its stamp has expired, its number is already used, or the sender has not yet used the
         number that it must follow (`after`). Otherwise its number becomes the sender's last. A stamp that carries a
-        door's refusal instead of a command uses up its number too, but nothing is executed.
+        interface's refusal instead of a command uses up its number too, but nothing is executed.
         """
         sender = read_i64_le(raw, begin + _SENDER)
         number, until = i64(read_i32_le(raw, begin + _NUMBER)), i64(read_i32_le(raw, begin + _UNTIL))
@@ -98,7 +98,7 @@ class Senders:
         write_i32_le(used, i32(number))
         write_i32_le(used, i32(position))
         if raw[begin + STAMP_BYTES] == REFUSED:
-            return self._skip(position, REFUSED_AT_DOOR, raw[begin + STAMP_BYTES : end])
+            return self._skip(position, REFUSED_AT_ADMISSION, raw[begin + STAMP_BYTES : end])
         return True
 
     def _skip(self, position: i64, reason: str, about: bytes) -> bool:

@@ -104,18 +104,18 @@ class Level5(Level5Rules):
             return Reason.FOK
         prevention, notional = taker.self_trade_prevention, taker.notional
         matches_left = registry.most_looks
-        next_tips: deque[tuple[int, int]] = deque()  # (hidden quantity, peak size) of this level's icebergs.
+        next_peaks: deque[tuple[int, int]] = deque()  # (hidden quantity, peak size) of this level's icebergs.
         level = makers.best
         while level is not None and level.rank <= limit_rank:
             price, maker = level.price, level.head
-            while maker is not None or next_tips:
+            while maker is not None or next_peaks:
                 if matches_left == 0:
                     return Reason.TOO_MANY_MATCHES
                 matches_left -= 1
                 registry.looks += 1
                 if maker is None:
-                    left, tip = next_tips.popleft()
-                    shown: i64 = min(left, tip)
+                    left, peak = next_peaks.popleft()
+                    shown: i64 = min(left, peak)
                 else:
                     order, maker = maker, maker.next
                     if self.is_ending(order):
@@ -124,7 +124,7 @@ class Level5(Level5Rules):
                         if prevention == CANCEL_OLDEST:
                             continue
                         return Reason.FOK
-                    left, tip = order.leaves_quantity, order.display_quantity
+                    left, peak = order.leaves_quantity, order.display_quantity
                     shown = order.leaves_quantity - order.hidden_quantity
                 quantity = min(shown, needed)
                 if not (book.lowest_trade <= price <= book.highest_trade and product_fits(price, quantity, notional)):
@@ -134,7 +134,7 @@ class Level5(Level5Rules):
                     return None
                 notional += price * quantity
                 if left > shown:
-                    next_tips.append((left - shown, tip))
+                    next_peaks.append((left - shown, peak))
             level = level.worse
         return Reason.FOK
 

@@ -22,7 +22,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.state.account_limits import LOOKS_OF_A_TIP
+from raftbook.engine.state.account_limits import LOOKS_OF_A_PEAK
 from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.limits import set_reach
 from raftbook.engine.trading.self_trade import before_resting, prevent_self_trade
@@ -221,7 +221,7 @@ def after_fill(
         writer.filled(order)
     elif order.leaves_quantity == order.hidden_quantity:
         level.refresh(order)
-        registry.limits.use(order.account.name, LOOKS_OF_A_TIP, writer.time)
+        registry.limits.use(order.account.name, LOOKS_OF_A_PEAK, writer.time)
         writer.order_event(ORDER_RESTATED, book, order, Reason.ICEBERG_REFRESH, NONE)
 
 

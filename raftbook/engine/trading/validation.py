@@ -64,7 +64,7 @@ from raftbook.vocabulary.types import (
     DAY_NS,
     HUNDRED_PERCENT,
     MAX_INTEGER,
-    MOST_TIPS,
+    MOST_PEAKS,
     ORDER_TYPES,
     UNSPENT_AMOUNT_LEVEL,
     Number,
@@ -349,19 +349,19 @@ def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i
     refusal = None
     if changed.stop_price != NONE and order.order_type == STOP and order.price != NONE:
         refusal = _set_price_of_stop(terms, order.tail, book)
-    refusal = refusal or refusal_of_change(order, terms, book, names_tip=request.display_quantity != NONE)
+    refusal = refusal or refusal_of_change(order, terms, book, names_peak=request.display_quantity != NONE)
     return terms if refusal is None else refusal
 
 
-def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_tip: bool) -> Refusal | None:
+def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_peak: bool) -> Refusal | None:
     """Check a live order's new `terms` against ranges, limits and funds. Returns a refusal or None.
 
     The caller must have checked the terms against the tick and lot size. Funds are not checked for an order in a list.
-    `names_tip` says whether the command sets `display_quantity`.
+    `names_peak` says whether the command sets `display_quantity`.
     """
     refusal = None
     if terms.display_quantity != NONE:
-        refusal = _refusal_of_peak(terms.display_quantity, terms.quantity, named=names_tip)
+        refusal = _refusal_of_peak(terms.display_quantity, terms.quantity, named=names_peak)
     if refusal is None and terms.price != NONE:
         refusal = _range_refusal_of_replace(terms, order, book)
     meets_book = book.phase == TRADING and order.status == OPEN
@@ -524,8 +524,8 @@ _LEVEL_FULL: Final = Refusal(Reason.OUT_OF_RANGE, "all orders at this price toge
 _NOTIONAL_TOO_LARGE: Final = Refusal(
     Reason.OUT_OF_RANGE, "price times quantity would not fit 64 bits; enter a smaller quantity"
 )
-_TOO_MANY_TIPS: Final = Refusal(
-    Reason.DISPLAY_QUANTITY_TOO_SMALL, f"display_quantity must be at least a {MOST_TIPS}th of the quantity"
+_TOO_MANY_PEAKS: Final = Refusal(
+    Reason.DISPLAY_QUANTITY_TOO_SMALL, f"display_quantity must be at least a {MOST_PEAKS}th of the quantity"
 )
 _EXPIRED: Final = Refusal(Reason.EXPIRED, "expire_time is not later than log time; enter a later one")
 _TOO_MANY_OPEN: Final = Refusal(
@@ -656,8 +656,8 @@ def has(request: EngineRequest, field: str) -> bool:
 
 def _shape_of_replace(request: EngineRequest, order: Order) -> Refusal | None:
     price, quantity, stop_price = request.price, request.quantity, request.stop_price
-    tip, expire_time = request.display_quantity, request.expire_time
-    if price == NONE and quantity == NONE and stop_price == NONE and tip == NONE and expire_time == NONE:
+    peak, expire_time = request.display_quantity, request.expire_time
+    if price == NONE and quantity == NONE and stop_price == NONE and peak == NONE and expire_time == NONE:
         return _invalid("name what shall change: price, quantity, stop_price, display_quantity or expire_time")
     if price != NONE:
         if not row_of(order.order_type).has_price:
@@ -673,10 +673,10 @@ def _shape_of_replace(request: EngineRequest, order: Order) -> Refusal | None:
             return _invalid("a replace cannot add a stop_price; cancel the order, and enter a new one")
         if stop_price <= 0 and not order.listing.is_contract:
             return _invalid("stop_price must be above zero")
-    if tip != NONE:
+    if peak != NONE:
         if not row_of(order.order_type).has_price or order.time_in_force in (IOC, FOK):
             return _invalid("display_quantity needs an order with a price that may rest: time_in_force gtc, day or gtd")
-        if tip == BELOW_ZERO:
+        if peak == BELOW_ZERO:
             return _invalid("display_quantity must not be negative; zero shows the whole order")
     if expire_time != NONE and order.time_in_force != GTD:
         return _invalid("only an order with time_in_force gtd has an expire_time")
@@ -691,4 +691,4 @@ def _refusal_of_peak(display_quantity: int, quantity: int, *, named: bool) -> Re
     """
     if named and display_quantity >= quantity:
         return _invalid("display_quantity must be less than the quantity; 0 in a replace shows the whole order")
-    return _TOO_MANY_TIPS if quantity > MOST_TIPS * display_quantity else None
+    return _TOO_MANY_PEAKS if quantity > MOST_PEAKS * display_quantity else None

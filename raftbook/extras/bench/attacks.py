@@ -59,7 +59,7 @@ FAR: Final = 10**9
 """A price or a time far beyond all others."""
 TENTH: Final = Number(1, 1)
 """A quantity that the instrument does not allow."""
-TIPS: Final = 100
+PEAKS: Final = 100
 """The largest number of peaks that an iceberg order may have."""
 BUY, SELL = Side.BUY, Side.SELL
 INSTRUMENT: Final = AddInstrument(SYMBOL, 0, 0, Number(1, 0), Number(1, 0))
@@ -226,10 +226,10 @@ def one_order_takes_all_levels(size: int = 50_000) -> Growing:
 
 def one_order_takes_icebergs(size: int = 50_000) -> Growing:
     """One market order takes `size` peaks of iceberg orders, which have 100 peaks each"""
-    icebergs = max(1, size // TIPS)
-    tips = icebergs * TIPS
-    makers = queue(icebergs, quantity=TIPS, display_quantity=Number(1, 0))
-    return Attack(makers, [[market(icebergs, BUY, tips)]], {"trade": tips, "order_restated": tips - icebergs})
+    icebergs = max(1, size // PEAKS)
+    peaks = icebergs * PEAKS
+    makers = queue(icebergs, quantity=PEAKS, display_quantity=Number(1, 0))
+    return Attack(makers, [[market(icebergs, BUY, peaks)]], {"trade": peaks, "order_restated": peaks - icebergs})
 
 
 def one_order_cancels_own_makers(size: int = 50_000) -> Growing:
@@ -420,11 +420,11 @@ def auction_uncrosses(size: int = 50_000) -> Growing:
 
 def auction_uncrosses_icebergs(size: int = 50_000) -> Growing:
     """One `uncross` matches `size` peaks of iceberg orders on each side. Each order has 100 peaks"""
-    icebergs = max(1, size // TIPS)
-    tips = icebergs * TIPS
-    orders = queue(2 * icebergs, quantity=TIPS, display_quantity=Number(1, 0))
+    icebergs = max(1, size // PEAKS)
+    peaks = icebergs * PEAKS
+    orders = queue(2 * icebergs, quantity=PEAKS, display_quantity=Number(1, 0))
     orders[icebergs:] = [order._replace(side=BUY) for order in orders[icebergs:]]
-    return Attack([AUCTION, *orders], [[Uncross(SYMBOL)]], {"trade": tips, "order_restated": 2 * (tips - icebergs)})
+    return Attack([AUCTION, *orders], [[Uncross(SYMBOL)]], {"trade": peaks, "order_restated": 2 * (peaks - icebergs)})
 
 
 def auction_leaves_many_over(size: int = 50_000) -> Growing:

@@ -65,7 +65,7 @@ ABREAST: Final = 8
 """The number of concurrent reads and subscriptions."""
 FEW: Final = 100
 """The number of orders in the small book, which is the baseline for the large one."""
-TIPS: Final = 100
+PEAKS: Final = 100
 """The largest number of peaks that an iceberg order may have."""
 ACCOUNT_LIMIT: Final = 10_000
 """The default `max_open_orders` and `allowance` of accounts, as on an exchange that requires API keys."""
@@ -269,11 +269,11 @@ async def _cascades(venue: _Venue) -> None:
             raise BenchmarkFailedError(f"some stops in {symbol} have not traded")
 
     most = min(venue.resting, ACCOUNT_LIMIT)
-    icebergs = most // TIPS
-    await venue.add_book("PILE", icebergs, TIPS, "piler", display_quantity=Number(1, 0))
+    icebergs = most // PEAKS
+    await venue.add_book("PILE", icebergs, PEAKS, "piler", display_quantity=Number(1, 0))
     stops = [stop("PILE", "piler", Side.BUY, LOWEST, LOWEST + icebergs) for _ in range(most - icebergs)]
     await venue.send(stops)
-    how = f"Its {len(stops):,} stops trade with its {icebergs * TIPS:,} tips of icebergs"
+    how = f"Its {len(stops):,} stops trade with its {icebergs * PEAKS:,} tips of icebergs"
     await venue.measure("all that one account may pile up", how, partial(trigger, "PILE", Side.BUY, icebergs))
 
     holders = [f"holder{number}" for number in range(min(venue.resting, CRASH_STOPS))]

@@ -28,7 +28,7 @@ from raftbook.extras.bench.kit.measurement import (
     resting_orders,
 )
 from raftbook.extras.bench.kit.processes import DEADLINE_S, cpu_seconds, fill, leader_of, memory_bytes, three_nodes
-from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface
 from raftbook.extras.local_cluster.ledger import Ledger
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from raftbook.extras.local_cluster.log_check import check_logs, read_log
@@ -59,13 +59,13 @@ class Clients:
     def __init__(self, cluster: LocalCluster, node_ids: Sequence[str], ledger: Ledger) -> None:
         self.batches: list[Batch] = []
         self.commands: Counter[str] = Counter()
-        self._door, self._node_ids = HttpDoor(cluster, ledger, busy_timeout_s=0), node_ids
+        self._interface, self._node_ids = HttpInterface(cluster, ledger, busy_timeout_s=0), node_ids
         self._is_ending = False
 
     @contextlib.asynccontextmanager
     async def trading(self) -> AsyncIterator[None]:
         """Runs the clients during the block, and then waits for all answers."""
-        async with self._door, asyncio.TaskGroup() as tasks:
+        async with self._interface, asyncio.TaskGroup() as tasks:
             for number in range(CLIENTS):
                 tasks.create_task(self._trade(number))
             try:
@@ -87,9 +87,9 @@ class Clients:
         name, node_numbers = uuid.uuid4().hex[:8], count(number)
         flow = OrderFlow(SEED + number, accounts=[f"{name}-a", f"{name}-b"], client_order_id_prefix=f"{name}-")
         while not self._is_ending:
-            records, began_at = self._door.ledger.add(islice(flow, BATCH)), time.monotonic()
+            records, began_at = self._interface.ledger.add(islice(flow, BATCH)), time.monotonic()
             while records and time.monotonic() < began_at + PATIENCE_S:
-                attempts = await self._door.send(self._node_ids[next(node_numbers) % len(self._node_ids)], records)
+                attempts = await self._interface.send(self._node_ids[next(node_numbers) % len(self._node_ids)], records)
                 self.commands.update(COUNTED_AS[attempt.outcome] for attempt in attempts)
                 if not (records := [record for record in records if not record.is_settled]):
                     self.batches.append(Batch(began_at, attempts[0].sent_at, time.monotonic()))

@@ -17,15 +17,17 @@ from raftbook.extras.binance.common.rate_limits import NodeLimits, RateLimits
 from raftbook.extras.binance.http_api import HttpApi, refusal
 from raftbook.extras.binance.websocket import options_of
 from raftbook.serving.server.conversation import Upgrade, is_handshake
-from raftbook.serving.server.entrance import Door
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.server.entrance import Interface
+from raftbook.serving.service.on_node import NodeExchangeService
 
 PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
 
 
-def binance_door(desk: NodeDesk, limits: RateLimits | None = None, more_requests: Iterable[Request] = ()) -> Door:
+def binance_api(
+    service: NodeExchangeService, limits: RateLimits | None = None, more_requests: Iterable[Request] = ()
+) -> Interface:
     """Builds the Binance API for the node's HTTP server. A sandbox passes its own `limits` and extra endpoints."""
-    backend = Backend(desk, limits or NodeLimits(desk.clock))
+    backend = Backend(service, limits or NodeLimits(service.clock))
     http_api, market_streams = HttpApi(backend, more_requests), streams.Streams(backend)
 
     def answer_handshake(scope: Scope) -> Response:
@@ -43,4 +45,4 @@ def binance_door(desk: NodeDesk, limits: RateLimits | None = None, more_requests
         else:
             await http_api(scope, receive, send)
 
-    return Door(PATHS, serve, [*http_api.routes.values()], refusal)
+    return Interface(PATHS, serve, [*http_api.routes.values()], refusal)

@@ -74,7 +74,7 @@ class HttpApi:
             raise BinanceError(NO_SBE)
         body = b""
         if has_body(scope):
-            body = await read_body(scope, receive, self._backend.desk.limits.max_body_bytes)
+            body = await read_body(scope, receive, self._backend.exchange_service.limits.max_body_bytes)
         query = scope["query_string"]
         given = fields_of(body) | fields_of(query)
         caller, signer = caller_of(scope), None

@@ -130,12 +130,12 @@ class Streams:
     async def _tick(self) -> None:
         while streams := [*self._timed]:
             try:
-                await refresh(streams, self._backend.desk)
+                await refresh(streams, self._backend.exchange_service)
             except NotReadyError:
                 pass  # The history database is catching up.
             except Exception as error:  # noqa: BLE001 (the next second may do better)
                 unexpected(error)
-            self._backend.desk.delivery.changed()
+            self._backend.exchange_service.delivery.changed()
             del streams
             await asyncio.sleep(TICK_S)
         self._ticking = None
@@ -243,18 +243,18 @@ class StreamSession(MessageSession):
 
     @property
     def _names(self) -> list[str]:
-        return [name for (name,) in self._visit.subscriptions]
+        return [name for (name,) in self._channel.subscriptions]
 
     async def _subscribe(self, positions: Mapping[str, int]) -> None:
         """Subscribes to each named stream from its position. Each subscription counts against the rate limit."""
-        self._visit.caller.count_more(len(positions))
+        self._channel.caller.count_more(len(positions))
         for number, (name, position) in enumerate(positions.items(), 1):
             self._subscribe_to(name, position)
             if number % _AT_ONCE == 0:
                 await asyncio.sleep(0)
 
     def _subscribe_to(self, name: str, position: int) -> None:
-        reads, subscriptions = self._backend.reads, self._visit.subscriptions
+        reads, subscriptions = self._backend.reads, self._channel.subscriptions
         stream = stream_of(reads, name)
         if stream is None or (name,) in subscriptions:
             return
@@ -272,7 +272,7 @@ class StreamSession(MessageSession):
 
     def _unsubscribe(self, name: str) -> int:
         """Unsubscribes. Returns how far the client has read (or NOTHING), for a new subscription to resume from."""
-        position = self._visit.unsubscribe((name,))
+        position = self._channel.unsubscribe((name,))
         return NOTHING if position is None else position
 
 

@@ -20,7 +20,7 @@ from raftbook.queries.markets import adjustment_count, kept_trades, trades_known
 from raftbook.queries.venue import instruments_of
 from raftbook.records.feed import Feed
 from raftbook.records.history.items import trade_id_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.events import Trade
@@ -167,17 +167,17 @@ class AllSummaries(Summaries):
         return super()._events_after(feed, position)
 
 
-async def _summarize(source: Source, streams: Sequence[Summaries], desk: NodeDesk) -> None:
+async def _summarize(source: Source, streams: Sequence[Summaries], service: NodeExchangeService) -> None:
     """Refreshes streams that share `source`, with one query for all of them."""
-    known, now = instruments_of(desk.reads.state), desk.reads.log_time_now
+    known, now = instruments_of(service.reads.state), service.reads.log_time_now
     symbols = dict.fromkeys(symbol for stream in streams for symbol in stream.symbols())
     wanted = [known[symbol] for symbol in symbols]
-    write = await source(desk.reads, wanted, now)
+    write = await source(service.reads, wanted, now)
     answers: dict[str, Json] = {}
     for instrument in wanted:
         answers[instrument.symbol] = write(instrument)
         if len(answers) % _AT_ONCE == 0:
-            await desk.slices.yield_now()
+            await service.slices.yield_now()
     for stream in streams:
         stream.take(answers, now // MILLISECOND_NS)
 
@@ -252,12 +252,12 @@ class Klines(Timed):
         return {**self._event("kline"), "k": fields}
 
 
-async def refresh(streams: Collection[Timed], desk: NodeDesk) -> None:
+async def refresh(streams: Collection[Timed], service: NodeExchangeService) -> None:
     """Computes the next ticker and candle events. Raises NotReadyError while the history database is catching up."""
     summaries = [stream for stream in streams if isinstance(stream, Summaries)]
     for source in dict.fromkeys(summary.source for summary in SUMMARIES.values()):
         if sharing := [stream for stream in summaries if stream.summary.source == source]:
-            await _summarize(source, sharing, desk)
+            await _summarize(source, sharing, service)
     for stream in streams:
         if isinstance(stream, Klines):
             await stream.refresh()

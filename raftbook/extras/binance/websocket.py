@@ -23,8 +23,8 @@ from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.exchange_service import Client, Place, SubscriptionOptions
 from raftbook.serving.service.feeds.delivery import MessageChannel
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeVisit
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.on_node import NodeChannel
+from raftbook.serving.service.request import CommandRequest
 from raftbook.serving.service.session import Session
 
 MessageId = Annotated[str, Meta(max_length=64)] | int | None
@@ -73,13 +73,15 @@ class MessageSession(Session):
     Send events through `_say` and `_follow`, which convert times to the unit that the client asked for.
     """
 
-    _visit: NodeVisit
+    _channel: NodeChannel
 
     def __init__(self, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
-        super().__init__(backend.desk, socket)
+        super().__init__(backend.exchange_service, socket)
         self._backend = backend
         self._has_microseconds = options.has_microseconds
-        self._visit = backend.desk.visit(caller_of(scope), Client(self._outlet, self._answer_commands))
+        self._channel = backend.exchange_service.open_channel(
+            caller_of(scope), Client(self._outlet, self._answer_commands)
+        )
 
     def leave(self) -> None:
         self._say(self._farewell())
@@ -93,14 +95,14 @@ class MessageSession(Session):
             channel = converted(channel, partial(with_decimals, decimals=decimals), f"{decimals} decimals")
         if self._has_microseconds:
             channel = converted(channel, in_microseconds, "microseconds")
-        self._visit.follow(place, channel, options)
+        self._channel.follow(place, channel, options)
 
-    def _answer_commands(self, requests: Sequence[DeskRequest]) -> None:
+    def _answer_commands(self, requests: Sequence[CommandRequest]) -> None:
         """Does nothing. A session that enters commands overrides it."""
 
     def _admit(self) -> Caller:
         """Applies the rate limit to one message, and returns a new `Caller`, since each message may use its own key."""
-        return self._backend.desk.admit(self._visit.caller.address)
+        return self._backend.exchange_service.admit(self._channel.caller.address)
 
     @abstractmethod
     def _refuse_malformed(self, error: Exception) -> None:

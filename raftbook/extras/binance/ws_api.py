@@ -45,7 +45,7 @@ from raftbook.serving.service.batcher import awaited
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.exchange_service import SubscriptionOptions
 from raftbook.serving.service.feeds.outlet import FELL_BEHIND
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.request import CommandRequest
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.types import Role
@@ -64,7 +64,7 @@ class _Listening(NamedTuple):
 class ApiSession(MessageSession):
     def __init__(self, backend: Backend, scope: Scope, options: Options, socket: Socket) -> None:
         super().__init__(backend, scope, options, socket)
-        self._requests = OpenRequests(backend, self._outlet, self._visit.caller, options)
+        self._requests = OpenRequests(backend, self._outlet, self._channel.caller, options)
         self._connected_since = self._time
         self._authorized_since: int | None = None
         self._listening: dict[int, _Listening] = {}
@@ -73,8 +73,8 @@ class ApiSession(MessageSession):
         """The tasks of read requests. Closing the connection cancels them and their searches."""
         self._submitting: WeakSet[asyncio.Task[object]] = WeakSet()
         """The tasks that submit commands. They get their results through this connection, so closing waits for them."""
-        if backend.desk.keys is not None:
-            backend.desk.keys.watch(self)
+        if backend.exchange_service.keys is not None:
+            backend.exchange_service.keys.watch(self)
 
     @property
     def _time(self) -> int:
@@ -109,9 +109,9 @@ class ApiSession(MessageSession):
 
     def _enter_orders(self) -> None:
         if orders := self._requests.take_orders():
-            self._visit.enter(orders)
+            self._channel.enter(orders)
 
-    def _answer_commands(self, requests: Sequence[DeskRequest]) -> None:
+    def _answer_commands(self, requests: Sequence[CommandRequest]) -> None:
         self._requests.answer_orders(requests)
 
     async def _answer(self, message: Message) -> None:
@@ -124,7 +124,7 @@ class ApiSession(MessageSession):
                 caller = self._admit()
                 given = texts_of(message.params)
             finally:
-                self._backend.limits.count_request(self._visit.caller, method, given)
+                self._backend.limits.count_request(self._channel.caller, method, given)
             del message  # Free the message now: it may be large, and the answer may take seconds.
             shows_limits = shows_limits_in(given)
             result, account = await self._carry_out(caller, method, given)
@@ -166,9 +166,9 @@ class ApiSession(MessageSession):
 
     async def _submit(self, caller: Caller, command: Command) -> Report:
         if not self._socket.is_open:
-            return (await self._backend.desk.submit(caller, [command], TIMEOUT_S))[0]
+            return (await self._backend.exchange_service.submit(caller, [command], TIMEOUT_S))[0]
         self._submitting.add(cast("asyncio.Task[object]", asyncio.current_task()))
-        return await awaited(self._visit.enter, caller, command, TIMEOUT_S)
+        return await awaited(self._channel.enter, caller, command, TIMEOUT_S)
 
     def refuse(self, message: Message, error: BinanceError) -> None:
         """Answers a request with this error without running it. A sandbox uses this to inject faults."""
@@ -224,7 +224,7 @@ class ApiSession(MessageSession):
                 if has_rules:
                     raise BinanceError(SUBSCRIBED)
                 return {"subscriptionId": subscription_id}
-        self._visit.check_room(len(self._listening))
+        self._channel.check_room(len(self._listening))
 
         def start_again(*_: object) -> None:
             """Closes the connection, because the client has missed events."""
@@ -234,7 +234,7 @@ class ApiSession(MessageSession):
         self._subscription_count += 1
         events = AccountEvents(signer.account, subscription_id, start_again, names_cancels=has_rules)
         self._listening[subscription_id] = _Listening(events, signer, is_by_logon)
-        index = await events.begin(reads, self._backend.desk.slices, self._visit.caller.name)
+        index = await events.begin(reads, self._backend.exchange_service.slices, self._channel.caller.name)
 
         def begin() -> None:
             if subscription_id not in self._listening or not socket.is_open:
@@ -260,7 +260,7 @@ class ApiSession(MessageSession):
         listening = self._listening.pop(subscription_id, None)
         if listening is None:
             return
-        self._visit.unsubscribe(listening.events.key)
+        self._channel.unsubscribe(listening.events.key)
         self._say(listening.events.terminated(self._backend.reads.log_time_now))
 
     def end_if_revoked(self) -> None:

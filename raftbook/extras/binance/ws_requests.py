@@ -31,7 +31,7 @@ from raftbook.serving.server.formats.frames import Encoding, frame_in_pieces, te
 from raftbook.serving.service.batcher import wake
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.request import CommandRequest
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import Role
 
@@ -77,11 +77,11 @@ class OpenRequests:
         self._caller = caller
         self._address = caller.address
         self._has_microseconds = options.has_microseconds
-        self._most: int = backend.desk.limits.max_outstanding_per_connection
+        self._most: int = backend.exchange_service.limits.max_outstanding_per_connection
         self.shows_limits = options.shows_limits
         self.key: str | None = None
         """The key with which the client has logged on."""
-        self._orders: list[DeskRequest] = []
+        self._orders: list[CommandRequest] = []
         self._state: State | None = None
         self._now = 0
         """`_state` and `_now` cache the engine's state and the time for one batch of orders."""
@@ -120,20 +120,20 @@ class OpenRequests:
                 state = self._state = self._backend.reads.state
                 self._now = self._backend.reads.log_time_now
             self._backend.limits.count_request(self._caller, known.name, given)
-            caller = self._backend.desk.admit(self._address)
+            caller = self._backend.exchange_service.admit(self._address)
             shows_limits = shows_limits_in(given)
             call = self._backend.call(known, given, caller, self.signer(caller, given, known.role, self._now))
             submission: Submission = read_order(call, state) if known is _PLACE else read_cancel(call, state)
         except Exception as error:  # noqa: BLE001 (told by `refuse`)
             self.refuse(message_id, error, shows_limits)
             return True
-        request = DeskRequest(submission.command, TIMEOUT_S, _Order(message_id, shows_limits, submission))
+        request = CommandRequest(submission.command, TIMEOUT_S, _Order(message_id, shows_limits, submission))
         request.caller = caller
         self._orders.append(request)
         self._order_count += 1
         return True
 
-    def take_orders(self) -> list[DeskRequest]:
+    def take_orders(self) -> list[CommandRequest]:
         """Returns the orders parsed since the last call. Their answers go to `answer_orders`."""
         orders, self._orders = self._orders, []
         self._state = None
@@ -167,7 +167,7 @@ class OpenRequests:
 
     # Answers. All answers from one loop iteration go out in one write.
 
-    def answer_orders(self, requests: Sequence[DeskRequest]) -> None:
+    def answer_orders(self, requests: Sequence[CommandRequest]) -> None:
         for request in requests:
             if not isinstance(request.label, _Order):
                 wake([request])

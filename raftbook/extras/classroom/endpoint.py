@@ -25,7 +25,7 @@ from raftbook.serving.api.reading.query import (
     Query,
 )
 from raftbook.serving.server.formats.slices import Items
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.events import TransferEvent
 from raftbook.vocabulary.types import Role, TransferType
 
@@ -34,8 +34,8 @@ _HISTORY_WAIT_S: Final = 5.0
 
 
 class RosterHandlers(Handlers):
-    def __init__(self, desk: NodeDesk) -> None:
-        super().__init__(desk)
+    def __init__(self, service: NodeExchangeService) -> None:
+        super().__init__(service)
         self._one_reader = asyncio.Lock()
 
     @Endpoint(
@@ -55,8 +55,8 @@ class RosterHandlers(Handlers):
         keys, and the deposits that are not marked `is_done`. The roster is refused if one of its accounts belongs to
         somebody else.
         """
-        given = await read_document(request, self._desk.limits, RosterFile)
-        await self._desk.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
+        given = await read_document(request, self._service.limits, RosterFile)
+        await self._service.catch_up(0, is_linearizable=True, wait_s=_HISTORY_WAIT_S)
         assets = {name: asset.decimals for name, asset in assets_of(self._reads.state).items()}
         earlier: dict[tuple[str, str], str] = {}
 

@@ -23,7 +23,7 @@ from raftbook.serving.server.server import BoundedServer
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.serving.service.fix_metrics import FixFigures
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 
 _log = get_logger()
 
@@ -32,17 +32,21 @@ REVIEW_S: Final = 0.1
 _LISTEN_AGAIN_S: Final = 5.0
 
 
-class FixDoor:
+class FixAcceptor:
     """Accepts FIX connections, with the limits and the TLS of `server`. `bind` returns a new bound socket.
 
     It listens only while the node is ready: some FIX engines never fail over if a host accepts and then closes.
     """
 
     def __init__(
-        self, desk: NodeDesk, server: BoundedServer, bind: Callable[[], socket.socket], figures: FixFigures
+        self,
+        service: NodeExchangeService,
+        server: BoundedServer,
+        bind: Callable[[], socket.socket],
+        figures: FixFigures,
     ) -> None:
-        self.comp_id = desk.reads.config.fix.comp_id
-        self._desk = desk
+        self.comp_id = service.reads.config.fix.comp_id
+        self._service = service
         self._server = server
         self._bind = bind
         self._figures = figures
@@ -55,7 +59,7 @@ class FixDoor:
         self._tickets = count(1)
         self._tradings: list[Trading] = []
         """The trading and drop copy sessions. After a disconnect, each stays until it has submitted `SessionLogoff`."""
-        desk.listen_to_entries(self._tell_tradings, lambda: bool(self._tradings))
+        service.listen_to_entries(self._tell_tradings, lambda: bool(self._tradings))
 
     # Listening.
 
@@ -77,10 +81,10 @@ class FixDoor:
         self._alarm.set(now + REVIEW_S, self._review)
         self._tell_tradings()  # A logoff may be waiting for room in the node's command queue.
         self._tradings = [trading for trading in self._tradings if not trading.is_done]
-        trouble = self._desk.trouble
+        trouble = self._service.trouble
         if trouble is not None:
             self.disconnect(trouble)
-        if trouble is not None or not self._desk.is_ready:
+        if trouble is not None or not self._service.is_ready:
             self._stop_listening()  # Open connections stay open, so they survive an election.
         elif self._acceptor is None and now >= self._listens_from:
             try:
@@ -100,7 +104,7 @@ class FixDoor:
     # What a connection calls.
 
     def rival_clocks_ahead_ns(self) -> tuple[int, ...]:
-        return self._desk.rival_clocks_ahead_ns()
+        return self._service.rival_clocks_ahead_ns()
 
     def connected(self, connection: FixConnection, /) -> None:
         self._connections.add(connection)
@@ -139,8 +143,8 @@ class FixDoor:
 
     def _service_of(self, connection: FixConnection, caller: Caller, logon: Logon) -> OpenService:
         if logon.purpose is Purpose.MARKET_DATA:
-            return MarketData(self._desk, caller, connection)
-        trading = Trading(self._desk, caller, connection, logon, next(self._tickets))
+            return MarketData(self._service, caller, connection)
+        trading = Trading(self._service, caller, connection, logon, next(self._tickets))
         self._tradings.append(trading)
         return trading
 
@@ -151,10 +155,10 @@ class FixDoor:
 
     def _caller_of(self, connection: FixConnection, logon: Logon) -> Caller:
         """Authenticates the Logon, and checks the key's role and account. Raises ProblemError."""
-        desk = self._desk
-        caller = desk.admit("unknown" if connection.client is None else source_of(connection.client[0]))
-        if desk.keys is not None:
-            caller.sign_in(desk.keys.of_fix_password(logon.username, logon.password, logon.sender, logon.target))
+        service = self._service
+        caller = service.admit("unknown" if connection.client is None else source_of(connection.client[0]))
+        if service.keys is not None:
+            caller.sign_in(service.keys.of_fix_password(logon.username, logon.password, logon.sender, logon.target))
         caller.check_role(logon.purpose.role)
         caller.check_account(logon.account)
         return caller

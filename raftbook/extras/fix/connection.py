@@ -36,7 +36,7 @@ class OpenService(Protocol):
 
 
 class Host(Protocol):
-    """What a connection needs from the FIX acceptor (`FixDoor`)."""
+    """What a connection needs from the FIX acceptor (`FixAcceptor`)."""
 
     comp_id: str
 

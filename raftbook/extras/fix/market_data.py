@@ -34,13 +34,13 @@ from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
 from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 
 _OPTIONS: Final = SubscriptionOptions(Encoding.JSON, None, 0.0, lambda _: None)
 """Subscription options. The encoding is ignored, since FIX channels encode their own messages."""
 
 
-class DeskSink:
+class ServiceSink:
     """Adapter that lets the node's subscription code write to a FIX connection and close it."""
 
     is_busy = False
@@ -88,13 +88,13 @@ def log_out_for(error: Exception, what: str, connection: FixConnection) -> None:
 class MarketData:
     """Answers a session's market data requests. Subscriptions are keyed by (MsgType, request id, symbol)."""
 
-    def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection) -> None:
-        self._reads = desk.reads
-        self._most = desk.limits.max_subscriptions_per_connection
+    def __init__(self, service: NodeExchangeService, caller: Caller, connection: FixConnection) -> None:
+        self._reads = service.reads
+        self._most = service.limits.max_subscriptions_per_connection
         self._connection = connection
-        self._outlet = Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)
-        self._visit = desk.visit(caller, Client(self._outlet))
-        self._slices = desk.slices
+        self._outlet = Outlet(ServiceSink(connection), service.limits.subscriber_backlog_bytes)
+        self._channel = service.open_channel(caller, Client(self._outlet))
+        self._slices = service.slices
         self._wanted: deque[BookChannel] = deque()
         """The one-off snapshots still to send for the latest request. Each is built after the previous is sent."""
         self._route = ""
@@ -109,9 +109,9 @@ class MarketData:
     def may_take(self, _message: Message, /) -> bool:
         """Whether the next request may be handled. Queued updates and pending snapshots go out first."""
         self._outlet.flush()
-        if self._wanted or any(one.lacks_snapshot for one in self._visit.subscriptions.values()):
+        if self._wanted or any(one.lacks_snapshot for one in self._channel.subscriptions.values()):
             return False
-        return count_request(self._visit.caller, self._connection)
+        return count_request(self._channel.caller, self._connection)
 
     def take(self, message: Message, _next_incoming: int, /) -> bool:
         if message.kind == kinds.MARKET_DATA_REQUEST:
@@ -140,7 +140,7 @@ class MarketData:
     async def _write_snapshot(self, channel: BookChannel, size: int) -> None:
         try:
             pieces = await self._slices.pieces(
-                self._visit.caller.name, size, lambda: channel.snapshot(self._reads.feed)
+                self._channel.caller.name, size, lambda: channel.snapshot(self._reads.feed)
             )
             self._send_snapshot(pieces)
         except Exception as error:  # noqa: BLE001 (it ends this session and no other)
@@ -155,7 +155,7 @@ class MarketData:
     async def close(self) -> None:
         if self._writing is not None:
             self._writing.cancel()
-        await self._visit.close()
+        await self._channel.close()
 
     def _take_book_request(self, message: Message) -> None:
         request_id, wish = message.name(tags.MD_REQ_ID), wish_of(message)
@@ -167,7 +167,7 @@ class MarketData:
             channels = book_channels(message)
             self._check_unused(request)
             self._check_symbols(channels)
-            self._visit.caller.count_more(len(channels) - 1)
+            self._channel.caller.count_more(len(channels) - 1)
             if wish is Wish.SUBSCRIBE:
                 if any(channel.is_too_deep(self._reads.feed) for channel in channels):
                     raise NotServedError(Obstacle.DEPTH, TOO_DEEP)  # noqa: TRY301
@@ -196,7 +196,7 @@ class MarketData:
             self.reject(Reject(message.whole(tags.MSG_SEQ_NUM), message.kind, None, reason, str(error)))
 
     def _places_of(self, request: Place) -> list[Place]:
-        return [place for place in self._visit.subscriptions if place[:-1] == request]
+        return [place for place in self._channel.subscriptions if place[:-1] == request]
 
     def _check_unused(self, request: Place) -> None:
         if self._places_of(request):
@@ -212,18 +212,18 @@ class MarketData:
     def _subscribe(self, request: Place, channels: Sequence[BookChannel | StatusChannel]) -> None:
         """Subscribes to all channels, or to none if they would exceed the limit."""
         try:
-            self._visit.check_room(len(self._visit.subscriptions) + len(channels) - 1)
+            self._channel.check_room(len(self._channel.subscriptions) + len(channels) - 1)
         except ProblemError:
             text = (
                 f"a connection may have {self._most} subscriptions, one for each symbol; open another session for more"
             )
             raise NotServedError(Obstacle.TOO_MANY, text) from None
         for channel in channels:
-            self._visit.follow((*request, channel.symbol), channel, _OPTIONS)
+            self._channel.follow((*request, channel.symbol), channel, _OPTIONS)
 
     def _unsubscribe(self, request: Place) -> None:
         places = self._places_of(request)
         if not places:
             raise NotServedError(None, f"no subscription has the id {request[-1]}")
         for place in places:
-            self._visit.unsubscribe(place)
+            self._channel.unsubscribe(place)

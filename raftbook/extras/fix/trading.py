@@ -8,25 +8,25 @@ from math import inf
 
 from raftbook.errors import BusyError, ProblemError, StorageFullError
 from raftbook.extras.fix.connection import FixConnection
-from raftbook.extras.fix.market_data import DeskSink, count_request, log_out_for
+from raftbook.extras.fix.market_data import ServiceSink, count_request, log_out_for
 from raftbook.extras.fix.protocol.logged import LoggedSession
 from raftbook.extras.fix.protocol.logon import Logon
 from raftbook.queries import State
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.exchange_service import Client
 from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.on_node import NodeDesk, NodeVisit
+from raftbook.serving.service.on_node import NodeChannel, NodeExchangeService
 from raftbook.vocabulary.commands import SessionStep
 
 
-class _DeskLog:
+class _ServiceLog:
     """Gives a FIX session access to the node's state and Raft log. Implements `Log` of protocol/service.py."""
 
-    def __init__(self, desk: NodeDesk, visit: NodeVisit, connection: FixConnection) -> None:
-        self.origin = desk.origin
-        self._desk = desk
-        self._reads = desk.reads
-        self._visit = visit
+    def __init__(self, service: NodeExchangeService, channel: NodeChannel, connection: FixConnection) -> None:
+        self.origin = service.origin
+        self._service = service
+        self._reads = service.reads
+        self._channel = channel
         self._connection = connection
         self.reading: asyncio.Task[None] | None = None
 
@@ -36,19 +36,21 @@ class _DeskLog:
 
     @property
     def order_refusal(self) -> str:
-        return self._desk.order_refusal
+        return self._service.order_refusal
 
     def may_ask(self, outstanding: int, /) -> bool:
-        caller = self._visit.caller
-        return self._visit.has_room(outstanding) and (caller.is_unrestricted or count_request(caller, self._connection))
+        caller = self._channel.caller
+        return self._channel.has_room(outstanding) and (
+            caller.is_unrestricted or count_request(caller, self._connection)
+        )
 
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
-        trouble = self._desk.trouble
+        trouble = self._service.trouble
         if trouble is not None and any(request is not None for _, request in steps):
             self._connection.cut(trouble)  # The client sends its requests again at another node.
             return range(0)
         try:
-            return self._visit.enter_for_session(account, steps)
+            return self._channel.enter_for_session(account, steps)
         except (BusyError, StorageFullError) as error:
             self._connection.wake_in(error.retry_after_s)
         except ProblemError as problem:
@@ -58,7 +60,7 @@ class _DeskLog:
     def read(self, size: int, begin: Callable[[], Iterable[bytes]], then: Callable[[Sequence[bytes]], None], /) -> None:
         async def read() -> None:
             try:
-                then(await self._desk.slices.values(self._visit.caller.name, size, begin))
+                then(await self._service.slices.values(self._channel.caller.name, size, begin))
                 self._connection.wake()
             except Exception as error:  # noqa: BLE001 (it ends this session and no other)
                 log_out_for(error, "the orders", self._connection)
@@ -70,11 +72,15 @@ class _DeskLog:
 class Trading:
     """Runs a trading or drop copy session. After a disconnect, the acceptor calls `review` until `is_done` is true."""
 
-    def __init__(self, desk: NodeDesk, caller: Caller, connection: FixConnection, logon: Logon, ticket: int) -> None:
+    def __init__(
+        self, service: NodeExchangeService, caller: Caller, connection: FixConnection, logon: Logon, ticket: int
+    ) -> None:
         self._connection = connection
-        self._visit = desk.visit(caller, Client(Outlet(DeskSink(connection), desk.limits.subscriber_backlog_bytes)))
-        self._log = log = _DeskLog(desk, self._visit, connection)
-        self._logged = LoggedSession(connection.session, logon, log, ticket, desk.reads.config.fix.max_resent_age_s)
+        self._channel = service.open_channel(
+            caller, Client(Outlet(ServiceSink(connection), service.limits.subscriber_backlog_bytes))
+        )
+        self._log = log = _ServiceLog(service, self._channel, connection)
+        self._logged = LoggedSession(connection.session, logon, log, ticket, service.reads.config.fix.max_resent_age_s)
 
     @property
     def is_done(self) -> bool:
@@ -102,4 +108,4 @@ class Trading:
         reading, self._log.reading = self._log.reading, None
         if reading is not None:
             reading.cancel()
-        await self._visit.close()
+        await self._channel.close()

@@ -1,4 +1,4 @@
-"""API adapters ("doors") that send the test traders' commands and record the results in a `Ledger`."""
+"""One adapter for each protocol. They send the test traders' commands and record the results in a `Ledger`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ TIMEOUT_S: Final = 1.0
 NO_ANSWER: Final = (UnreachableError, OutcomeUnknownError, ProblemError)
 
 
-class Door(ABC):
+class Interface(ABC):
     """The base class of a test trader's connection to one of the cluster's APIs. Use it in an `async with` block."""
 
     takes_not_after: ClassVar[bool] = True
@@ -55,7 +55,7 @@ def note_failure(attempts: Sequence[Attempt], error: Exception) -> None:
         attempt.outcome = "unknown" if isinstance(error, OutcomeUnknownError) else "refused"
 
 
-class HttpDoor(Door):
+class HttpInterface(Interface):
     """Sends commands to the /v1 HTTP API, one request per batch. `options` go to RaftbookClient.
 
     With `collects`, it polls for the result of a pending command instead of resending it, while the node responds.
@@ -107,7 +107,7 @@ class HttpDoor(Door):
         await self._client.aclose()
 
 
-class InstanceDoor(HttpDoor):
+class InstanceInterface(HttpInterface):
     """Sends commands to the /v1 API of a participant's instance at `url`, which forwards them to a node it chooses."""
 
     chooses_nodes = True

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from raftbook.errors import OutcomeUnknownError
-from raftbook.extras.local_cluster.interfaces import Door
+from raftbook.extras.local_cluster.interfaces import Interface
 from raftbook.extras.local_cluster.ledger import Record
 from raftbook.vocabulary.commands import Command
 
@@ -29,7 +29,7 @@ class Trader:
     changes nodes after every batch. It raises OutcomeUnknownError if a batch takes longer than `patience_s`.
     """
 
-    door: Door
+    interface: Interface
     node_id: str
     flow: Iterator[Command]
     commands_per_s: float
@@ -47,7 +47,7 @@ class Trader:
         due_at = time.monotonic()
         while not stop.is_set() and (batch := list(itertools.islice(self.flow, self.batch))):
             async with self._between_batches:
-                await self._deliver(self.door.ledger.add(batch))
+                await self._deliver(self.interface.ledger.add(batch))
             now = time.monotonic()
             due_at = max(due_at + len(batch) / self.commands_per_s, now - CATCH_UP_S)
             await asyncio.sleep(max(0.0, due_at - now))
@@ -61,7 +61,7 @@ class Trader:
     async def _deliver(self, records: list[Record]) -> None:
         deadline = time.monotonic() + self.patience_s
         while True:
-            await self.door.send(self.node_id, records)
+            await self.interface.send(self.node_id, records)
             records = [record for record in records if not record.is_settled]
             if records or self.wanders:
                 self._move_on()
@@ -73,5 +73,5 @@ class Trader:
             await asyncio.sleep(RETRY_PAUSE_S)
 
     def _move_on(self) -> None:
-        nodes = self.door.cluster.node_ids
+        nodes = self.interface.cluster.node_ids
         self.node_id = nodes[(nodes.index(self.node_id) + 1) % len(nodes) if self.node_id in nodes else 0]

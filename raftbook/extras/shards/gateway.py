@@ -20,9 +20,9 @@ from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.config.checks import check_proxy
 from raftbook.cluster.config.cluster import DEFAULT_ADDRESS_REQUESTS_PER_S, SecurityConfig, parse_address
 from raftbook.errors import ConfigError
-from raftbook.extras.shards.api import door_of_gateway
+from raftbook.extras.shards.api import api_of_gateway
 from raftbook.extras.shards.map_file import GatewayFile, load_gateway_file
-from raftbook.extras.shards.service import ShardDesk
+from raftbook.extras.shards.service import ShardService
 from raftbook.extras.shards.shard_map import Shard, ShardMap
 from raftbook.extras.shards.shards import Shards, ShardUpstream
 from raftbook.security.client_addresses import is_loopback
@@ -97,11 +97,11 @@ class ShardGateway:
             if way not in self._upstreams:
                 self._upstreams[way] = self._connect(way)
             upstreams[shard.name] = self._upstreams[way]
-        desk = ShardDesk(Shards(shard_map, upstreams), self._file.limits, self._rules, jobs=self.jobs)
-        door = door_of_gateway(desk, self._tls, self._requests.collect, lambda: self.server_figures().collect())
+        service = ShardService(Shards(shard_map, upstreams), self._file.limits, self._rules, jobs=self.jobs)
+        interface = api_of_gateway(service, self._tls, self._requests.collect, lambda: self.server_figures().collect())
         security = self._file.security
         origins = AllowedOrigins(lambda: [self._listen_address], self._listen_address, security.allowed_origins)
-        return Entrance([door], partial(admit, desk), origins, self._requests, security.trusted_proxies)
+        return Entrance([interface], partial(admit, service), origins, self._requests, security.trusted_proxies)
 
     async def aclose(self) -> None:
         for upstream in self._upstreams.values():

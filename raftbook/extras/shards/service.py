@@ -18,30 +18,36 @@ from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.extras.shards.shard_map import OrderName, Routed, join
 from raftbook.extras.shards.shards import Shards, problem_from
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, TapeChannel
-from raftbook.serving.forwarding.channel import ForwardingVisit
+from raftbook.serving.forwarding.channel import ForwardingChannel
 from raftbook.serving.forwarding.upstream import Outcome
 from raftbook.serving.server.formats.problems import malformed, stamp_refused, unexpected
 from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.exchange_service import (
+    Client,
+    CommandChannel,
+    ExchangeService,
+    Place,
+    SubscriptionOptions,
+)
+from raftbook.serving.service.request import CommandRequest
 
 
-class ShardDesk(Desk):
+class ShardService(ExchangeService):
     def __init__(self, shards: Shards, limits: LimitsConfig, rules: Rules, jobs: Jobs | None = None) -> None:
         super().__init__(limits, rules, None, jobs)
         self.shards = shards
 
-    def visit(self, caller: Caller, client: Client) -> Visit:
+    def open_channel(self, caller: Caller, client: Client) -> CommandChannel:
         """Starts a connection. The gateway does not rate-limit its messages; the shards do that."""
-        return ShardVisit(self, Caller(Rules(), caller.address), client)
+        return ShardChannel(self, Caller(Rules(), caller.address), client)
 
 
-class ShardVisit(ForwardingVisit):
+class ShardChannel(ForwardingChannel):
     SILENCE = "a shard", "shard_unreachable"
 
-    def __init__(self, desk: ShardDesk, caller: Caller, client: Client) -> None:
-        super().__init__(desk, caller, client, desk.shards)
-        self._shards = desk.shards
+    def __init__(self, service: ShardService, caller: Caller, client: Client) -> None:
+        super().__init__(service, caller, client, service.shards)
+        self._shards = service.shards
         self._new_orders: dict[OrderName, str] = {}
         """Maps each unanswered new order to its shard, to route a cancel that comes before the shard has the order."""
         self._stale_symbols: set[str] = set()
@@ -49,7 +55,7 @@ class ShardVisit(ForwardingVisit):
     def _command_of(self, fields: Mapping[str, object]) -> Routed:
         return self._shards.map.route(fields)
 
-    async def _send(self, request: DeskRequest, came_ns: int) -> None:
+    async def _send(self, request: CommandRequest, came_ns: int) -> None:
         if request.stamp is not None:
             raise stamp_refused()
         self._check_wait(came_ns)
@@ -60,7 +66,7 @@ class ShardVisit(ForwardingVisit):
         answer = answers[0] if len(answers) == 1 else asyncio.gather(*answers, return_exceptions=True)
         answer.add_done_callback(partial(self._tell, request, routed))
 
-    def _tell(self, request: DeskRequest, routed: Routed, answer: asyncio.Future[Any]) -> None:
+    def _tell(self, request: CommandRequest, routed: Routed, answer: asyncio.Future[Any]) -> None:
         """Merges the results from the command's shards, and answers the client."""
         for order in routed.new_orders:
             self._new_orders.pop(order, None)

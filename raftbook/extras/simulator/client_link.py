@@ -28,7 +28,7 @@ from raftbook.serving.service.disclosure import ReportWriter
 from raftbook.serving.service.stamping import final_problem, with_refusals
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.records import KeyRecord
-from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.stamps import Stamp
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
@@ -109,7 +109,7 @@ class ClientLink:
         node = self._cluster.nodes[url]
         if messages and messages[-1].copies and messages[-1].copies[0].stamp and not messages[-1].follows:
             self._last_stamped = messages[-1]
-        if not (node.is_running and node.has_open_doors):
+        if not (node.is_running and node.is_serving):
             for message in messages:
                 self.after(0.01, partial(message.answer, unreachable({url: "connection refused"})))
         elif self.has_fault():
@@ -187,11 +187,11 @@ class ClientLink:
             raise stamp_refused("the key has too many senders")
         errors = {at: error for at, copy in enumerate(copies) if (error := self._refusal(node, copy.command))}
         allowed = [copy for at, copy in enumerate(copies) if at not in errors]
-        commands: Sequence[Command | DoorRefusal] = [copy.command for copy in allowed]
+        commands: Sequence[Command | AdmissionRefusal] = [copy.command for copy in allowed]
         stamps = []
         if stamp is not None:
             stamps = node.stamping.logged_batch(self._caller, stamp, len(copies))
-            commands = cast("list[Command | DoorRefusal]", with_refusals(self._caller, commands, errors))
+            commands = cast("list[Command | AdmissionRefusal]", with_refusals(self._caller, commands, errors))
             allowed, errors = copies, {}
         elif errors and message.is_streamed:
             raise errors[0]

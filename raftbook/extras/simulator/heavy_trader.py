@@ -16,7 +16,7 @@ from raftbook.extras.simulator.world.node import SimulatedNode
 from raftbook.extras.simulator.world.replay import require
 from raftbook.vocabulary.commands import AddInstrument, CancelAll, Command, NewOrder, RaiseLevel, SetAccountLimits
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_TIPS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_PEAKS, NEWEST_LEVEL, Number, OrderType, Side, TimeInForce
 
 MOST_ENTRIES: Final = 40
 """The most log entries that another trader's order may wait in a healthy cluster, after reaching the leader."""
@@ -66,8 +66,8 @@ class HeavyTrader:
         order, most = partial(self._order, _NAME), self._most_orders
         low = [order(side, 1, _PRICE - 1) for side in Side]
         icebergs = [
-            order(Side.SELL, MOST_TIPS)._replace(display_quantity=Number(1, 0))
-            for _ in range(self._allowance // (MOST_TIPS - 1) + 1)
+            order(Side.SELL, MOST_PEAKS)._replace(display_quantity=Number(1, 0))
+            for _ in range(self._allowance // (MOST_PEAKS - 1) + 1)
         ]
         stops = [
             order(Side.BUY, 1)._replace(order_type=OrderType.STOP_LIMIT, stop_price=Number(_PRICE, 0))

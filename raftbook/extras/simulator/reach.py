@@ -8,7 +8,7 @@ from typing import Final
 from raftbook.extras.simulator.life import Figures
 from raftbook.extras.simulator.world.replay import PAUSED_STOPS
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS
-from raftbook.vocabulary.stamp_bytes import PASSED, REFUSED_AT_DOOR, TOO_EARLY, TOO_LATE
+from raftbook.vocabulary.stamp_bytes import PASSED, REFUSED_AT_ADMISSION, TOO_EARLY, TOO_LATE
 from raftbook.vocabulary.types import EventKind, Reason
 
 RECOVERIES: Final = (
@@ -24,7 +24,7 @@ RECOVERIES: Final = (
     "an entry is cut",
     "a client gets the answer to a copy",
     "a copy gets the first report",
-    *(f"a copy is answered with {reason}" for reason in (TOO_EARLY, TOO_LATE, PASSED, REFUSED_AT_DOOR)),
+    *(f"a copy is answered with {reason}" for reason in (TOO_EARLY, TOO_LATE, PASSED, REFUSED_AT_ADMISSION)),
     "an instrument is archived",
     "an instance takes books",
     "an instance follows the tape",

@@ -48,7 +48,7 @@ class Reader:
         node.run(lambda: asyncio.create_task(self._serve(node, told_index)))
 
     async def _serve(self, node: SimulatedNode, told_index: int) -> None:
-        if not node.has_open_doors:
+        if not node.is_serving:
             return
         try:
             await node.service.submissions.barrier(timeout_s=TIMEOUT_S)

@@ -12,7 +12,7 @@ from raftbook.extras.simulator.world.invariants import Invariants
 from raftbook.extras.simulator.world.replay import require
 from raftbook.formats.json.views import command_to_json
 from raftbook.vocabulary.commands import Command
-from raftbook.vocabulary.stamp_bytes import REFUSED_AT_DOOR
+from raftbook.vocabulary.stamp_bytes import REFUSED_AT_ADMISSION
 from raftbook.vocabulary.stamps import Stamp
 
 
@@ -67,7 +67,7 @@ def check_calls(checks: Invariants, calls: Sequence[Call]) -> None:
 
 
 def _is_refused(checks: Invariants, one: Traced) -> bool:
-    return one.was_left_out or REFUSED_AT_DOOR in map(checks.skipped.get, one.taken)
+    return one.was_left_out or REFUSED_AT_ADMISSION in map(checks.skipped.get, one.taken)
 
 
 def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
@@ -75,7 +75,7 @@ def _check_answer(one: Traced, dots: list[tuple[str, int]]) -> None:
     if report is None:
         require(one.is_in_doubt or not dots, f"{one.name} ran as {dots}, though nothing was taken: {one.error!r}")
     elif report["origin"] is None:
-        require(not dots, f"{one.name} ran as {dots}, though its caller was told that a door has refused it")
+        require(not dots, f"{one.name} ran as {dots}, though its caller was told that an interface has refused it")
     else:
         is_own = submission_of(report) in (dots if is_definite(report) else one.taken)
         require(is_own, f"{one.name} ran as {dots}, but got the report of {submission_of(report)}")

@@ -314,8 +314,8 @@ class OrderFlow:
 
     def _hide(self, order: NewOrder) -> NewOrder:
         """Makes the order an iceberg. Some display so little that they are refused."""
-        tips = self._random.choice((2, 2, 3, 5, 8, 20, 120))
-        return order._replace(display_quantity=Number(max(1, order.quantity.mantissa // tips), 0))
+        peaks = self._random.choice((2, 2, 3, 5, 8, 20, 120))
+        return order._replace(display_quantity=Number(max(1, order.quantity.mantissa // peaks), 0))
 
     def _change(self, market: Market) -> Command:
         """Returns a replace of a stop price, an expiry time or a displayed quantity."""

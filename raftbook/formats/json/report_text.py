@@ -33,12 +33,12 @@ from raftbook.formats.json.shapes import (
     NOT_AFTER,
     NUMBER,
     ORDERS,
+    PEAK,
     PRICE,
     SHAPES,
     SYMBOL,
     TEXT,
     TEXTS,
-    TIP,
     WORD,
     WORDS,
     Shape,
@@ -369,7 +369,7 @@ class EventText(Cursor):
                     write_whole(out, value)
                 elif self._floor != 0 and kind in (PRICE, AVERAGED):
                     self._from_floor(out, names[index], kind, value, filled)
-                elif kind != TIP or follows_value:
+                elif kind != PEAK or follows_value:
                     out.write(names[index])
                     write_decimal(out, value, self._decimals[kind])
                     out.append(34)

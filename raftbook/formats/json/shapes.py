@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 INTEGER: Final = 1
 PRICE: Final = 2
 QUANTITY: Final = 3
-TIP: Final = 4
+PEAK: Final = 4
 NOTIONAL: Final = 5
 PERCENT: Final = 6
 FILLED: Final = 7
@@ -72,14 +72,14 @@ LINES: Final = 26
 WORD: Final = 32
 """The base of the kinds for words: a field of kind WORD + n takes its texts from `WORDS[n]`."""
 
-QUOTED: Final = (PRICE, QUANTITY, TIP, NOTIONAL, PERCENT, FILLED, AVERAGED, TEXT, ESCAPED, SYMBOL, NUMBER, FEE, BOUND)
+QUOTED: Final = (PRICE, QUANTITY, PEAK, NOTIONAL, PERCENT, FILLED, AVERAGED, TEXT, ESCAPED, SYMBOL, NUMBER, FEE, BOUND)
 
 _UNITS: Final = {
     Unit.PRICE: PRICE,
     Unit.TICK: BOUND,
     Unit.BOUND: BOUND,
     Unit.QUANTITY: QUANTITY,
-    Unit.TIP: TIP,
+    Unit.PEAK: PEAK,
     Unit.NOTIONAL: NOTIONAL,
     Unit.PERCENT: PERCENT,
     Unit.FEE: FEE,

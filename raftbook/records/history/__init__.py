@@ -17,7 +17,7 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     postings.py      in which blocks each account, symbol and order occurs
     sections.py      the index: a tree of these postings
     folding.py       turns the sums of the index into sums by asset
-    remains.py       the daily candles and totals that outlive retention
+    retained_totals.py       the daily candles and totals that outlive retention
     conversion.py    rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
     blocks.py        packs, finds and checks the blocks of items
     proofs.py        shows which log a file belongs to
@@ -25,7 +25,7 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     salvage.py       reads the intact parts of a damaged file
     recovered.py     reads the intact parts of the output of SQLite's .recover
     ledger.py        the changes of an account's balances, and the balance after each
-    questions.py     the query and result types
+    lookups.py     the query and result types
     search/          runs the queries
     worker/          the process
 """

@@ -6,7 +6,7 @@ blocks by small ones and their section. So a kill or a full disk loses nothing, 
 Until a large block is converted, searches find it through `places`, and the candles lack the details of its trades.
 
 Small blocks take about twice the room. So conversion waits until the size limit and the disk allow it (limits.py).
-For the same reason, a copy of an unconverted file (mending.py) keeps the large blocks.
+For the same reason, a copy of an unconverted file (gap_fill.py) keeps the large blocks.
 
 **An earlier release refuses a converted file, and leaves it as it is.** It would delete a file with another
 `user_version`, so the version stays 1. Instead, the table `state`, which that release reads, is replaced by a view

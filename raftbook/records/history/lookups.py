@@ -164,7 +164,7 @@ class FindItems(Struct, frozen=True, array_like=True, tag="items"):
     """A peer's query for a page of the items after log index `after` and up to `up_to`, skipping the first `offset`.
 
     With `wants_remains`, the peer accepts totals and daily candles in place of items that retention has deleted
-    (remains.py). If `after` also equals `up_to`, it wants only the totals and daily candles up to that index.
+    (retained_totals.py). If `after` also equals `up_to`, it wants only the totals and daily candles up to that index.
     """
 
     after: int

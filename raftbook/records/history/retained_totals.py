@@ -33,7 +33,7 @@ from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, of_kind
 from raftbook.vocabulary.types import DAY_NS, SECOND_NS
 
-REMAINS_TABLES: Final = f"""
+RETAINED_TABLES: Final = f"""
 CREATE TABLE IF NOT EXISTS removed (last_index, last_item, witness, is_whole, cut_at);
 CREATE TABLE IF NOT EXISTS removed_sums (name TEXT, key TEXT, sums, PRIMARY KEY (name, key)) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS removed_days (
@@ -50,7 +50,7 @@ _SET_DAY: Final = f"INSERT OR REPLACE INTO removed_days VALUES (?, ?, {CANDLE_MA
 _SET_SUM: Final = "INSERT OR REPLACE INTO removed_sums VALUES (?, ?, ?)"
 
 
-class Remains(NamedTuple):
+class RetainedTotals(NamedTuple):
     """The rows of the three `removed*` tables, which summarize the entries up to `up_to`. Also sent between peers."""
 
     up_to: int
@@ -59,8 +59,8 @@ class Remains(NamedTuple):
     days: list[Row]
 
 
-def read_remains(connection: Connection, up_to: int) -> Remains:
-    return Remains(up_to, *([*table.all(connection)] for table in (REMOVED, REMOVED_SUMS, REMOVED_DAYS)))
+def read_retained_totals(connection: Connection, up_to: int) -> RetainedTotals:
+    return RetainedTotals(up_to, *([*table.all(connection)] for table in (REMOVED, REMOVED_SUMS, REMOVED_DAYS)))
 
 
 def removed_days(
@@ -93,7 +93,7 @@ def removed_sums(connection: Connection, extent: Extent, name: str) -> Sums:
     return sums
 
 
-def cut_remains(connection: Connection, index: int) -> None:
+def cut_retained_totals(connection: Connection, index: int) -> None:
     connection.execute("UPDATE removed SET cut_at = ?1 WHERE ifnull(cut_at, last_index) > ?1", (index,))
 
 
@@ -123,7 +123,7 @@ def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> E
     return extent
 
 
-def write_remains(copy: Connection, remains: Remains) -> None:
+def write_retained_totals(copy: Connection, remains: RetainedTotals) -> None:
     for table in (REMOVED, REMOVED_SUMS, REMOVED_DAYS):
         copy.execute(f"DELETE FROM {table.name}")  # noqa: S608
     copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?, ?)", remains.removed)

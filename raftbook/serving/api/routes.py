@@ -45,11 +45,11 @@ from raftbook.serving.api.venue.holdings import HoldingHandlers
 from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import CONDITION_PATH, NeedHandlers
 from raftbook.serving.api.venue.ranking import RankingHandlers
-from raftbook.serving.server.entrance import Door
+from raftbook.serving.server.entrance import Interface
 from raftbook.serving.server.figures import ServerFigures
 from raftbook.serving.server.formats.problems import problem_of, problem_response, unexpected
 from raftbook.serving.service.node import Node
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 
 OPEN_PATHS: Final = (
     "/",
@@ -68,48 +68,55 @@ Pages and documentation need no key, and the stream checks the key itself.
 Metrics = Callable[[], Iterable[Metric]]
 
 
-def door_of_node(
-    desk: NodeDesk, service: Node, *sources: Metrics, server: Callable[[], ServerFigures] = ServerFigures
-) -> Door:
-    """Builds the /v1 door of a node. `sources` supply additional metrics of the process."""
-    tape = TapeHandlers(desk, service)
-    members = MembersWatch(service)
-    stream = Stream(desk, Watches(ClusterWatch(service), CheckpointWatch(service, tape), members))
-    needs = NeedHandlers(desk, service, server)
+def api_of_node(
+    service: NodeExchangeService,
+    node_service: Node,
+    *sources: Metrics,
+    server: Callable[[], ServerFigures] = ServerFigures,
+) -> Interface:
+    """Builds the /v1 API of a node. `sources` supply additional metrics of the process."""
+    tape = TapeHandlers(service, node_service)
+    members = MembersWatch(node_service)
+    stream = Stream(service, Watches(ClusterWatch(node_service), CheckpointWatch(node_service, tape), members))
+    needs = NeedHandlers(service, node_service, server)
     metrics = MetricsHandlers(
-        service.collect_metrics,
+        node_service.collect_metrics,
         *sources,
         lambda: server().collect(),
-        lambda: [stream_connections(stream.connections), *feed_metrics(desk.delivery.figures)],
-        lambda: [certificate_expiry(service.tls)],
+        lambda: [stream_connections(stream.connections), *feed_metrics(service.delivery.figures)],
+        lambda: [certificate_expiry(node_service.tls)],
         needs=needs.own_needs,
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
-    readers = [kind(desk) for kind in (*kinds, AdjustmentHandlers)]
-    relay = Relay(desk, service, VoterHandlers(desk, service), tape, ReceiptHandlers(desk, service))
+    readers = [kind(service) for kind in (*kinds, AdjustmentHandlers)]
+    relay = Relay(
+        service, node_service, VoterHandlers(service, node_service), tape, ReceiptHandlers(service, node_service)
+    )
     relay.offer(DATED_PATH, tape.dated_checkpoint, SECOND, needs_key=False)
     relay.offer(CONDITION_PATH, needs.tell_condition)
     endpoints = [
-        *command_routes(desk),
-        *routes_of(*readers, ClusterHandlers(desk, service), FixSessionHandlers(desk), RankingHandlers(desk)),
-        *routes_of(*(kind(desk) for kind in extras.endpoints()), metrics, needs),
+        *command_routes(service),
+        *routes_of(
+            *readers, ClusterHandlers(service, node_service), FixSessionHandlers(service), RankingHandlers(service)
+        ),
+        *routes_of(*(kind(service) for kind in extras.endpoints()), metrics, needs),
         *relay.routes,
     ]
-    endpoints += routes_of(OpenApiHandlers(endpoints, service.config))
-    routes = [*endpoints, stream.route, *page_routes(lambda: service.cluster.nodes.api_addresses)]
-    name = service.config.cluster.name
+    endpoints += routes_of(OpenApiHandlers(endpoints, node_service.config))
+    routes = [*endpoints, stream.route, *page_routes(lambda: node_service.cluster.nodes.api_addresses)]
+    name = node_service.config.cluster.name
     around = partial(
-        with_node_headers, service, desk, name, streams=lambda: stream.connections, members=members.version
+        with_node_headers, node_service, service, name, streams=lambda: stream.connections, members=members.version
     )
-    return door_with(routes, around)
+    return api_with(routes, around)
 
 
-def door_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Door:
-    """Builds a door for these routes, which answers every error with a problem."""
+def api_with(routes: Sequence[Route], around: Callable[[ASGIApp], ASGIApp]) -> Interface:
+    """Builds an interface for these routes, which answers every error with a problem."""
     for route in routes:
         is_declared = isinstance(route, EndpointRoute)
         assert is_declared or route.path in OPEN_PATHS, f"{route.path}: say who may use it, with @Endpoint(…, role=…)"
-    return Door(("/",), Router(routes), routes, problem_response, around)
+    return Interface(("/",), Router(routes), routes, problem_response, around)
 
 
 class Router:

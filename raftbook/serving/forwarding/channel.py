@@ -21,27 +21,33 @@ from raftbook.formats.json.commands import json_from_fields
 from raftbook.serving.forwarding.upstream import Forwarder, Upstream
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest, refused
+from raftbook.serving.service.exchange_service import (
+    Client,
+    CommandChannel,
+    ExchangeService,
+    Place,
+    SubscriptionOptions,
+)
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, CommandRequest, refused
 from raftbook.vocabulary.commands import CancelAll
 
 
-class ForwardingVisit(Visit):
+class ForwardingChannel(CommandChannel):
     TAKES_COMMANDS = False
     SILENCE: ClassVar[tuple[str, str]]
     """The upstream's name for error messages, and the problem code to use if the upstream does not answer."""
 
-    def __init__(self, desk: Desk, caller: Caller, client: Client, forwarder: Forwarder) -> None:
-        super().__init__(desk, caller, client)
+    def __init__(self, service: ExchangeService, caller: Caller, client: Client, forwarder: Forwarder) -> None:
+        super().__init__(service, caller, client)
         self._forwarder = forwarder
         self._sessions: dict[str, Session] = {}
         self._open = AsyncExitStack()
         self._tasks: set[asyncio.Task[None]] = set()
         """The tasks that send commands or close feeds."""
-        self._unsent: deque[tuple[DeskRequest, int]] = deque()
+        self._unsent: deque[tuple[CommandRequest, int]] = deque()
         """The waiting requests, each with the `steady_ns` of its arrival."""
         self._outstanding = 0
-        self._answered: list[DeskRequest] = []
+        self._answered: list[CommandRequest] = []
         self._feeds: dict[Place, tuple[Feed, asyncio.Task[None]]] = {}
 
     def _keep(self, task: asyncio.Task[None]) -> None:
@@ -69,13 +75,13 @@ class ForwardingVisit(Visit):
         """Returns the value that `_send` gets as `request.command`."""
 
     @abstractmethod
-    async def _send(self, request: DeskRequest, came_ns: int) -> None:
+    async def _send(self, request: CommandRequest, came_ns: int) -> None:
         """Sends the command, and passes its request to `_answer_soon` once it has a result."""
 
     def writer(self) -> ReportWriter:
         return ReportWriter({}, self.caller)
 
-    def _enter(self, requests: Sequence[DeskRequest]) -> None:
+    def _enter(self, requests: Sequence[CommandRequest]) -> None:
         if not self._unsent:
             self._keep(asyncio.create_task(self._send_all()))
         came_ns = steady_ns()
@@ -103,7 +109,7 @@ class ForwardingVisit(Visit):
             raise ProblemError(503, code, detail, retry_after_s=1.0)
 
     async def _send_to(
-        self, upstreams: Sequence[Upstream], document: Mapping[str, object], request: DeskRequest, came_ns: int
+        self, upstreams: Sequence[Upstream], document: Mapping[str, object], request: CommandRequest, came_ns: int
     ) -> list[asyncio.Future[Any]]:
         log_times = [await upstream.log_time_at(came_ns) for upstream in upstreams]
         sessions = [await self._session(upstream) for upstream in upstreams]
@@ -129,7 +135,7 @@ class ForwardingVisit(Visit):
     def _new_session(self, upstream: Upstream, max_outstanding: int) -> Session:
         return upstream.client.session(max_outstanding=max_outstanding)
 
-    def _answer_soon(self, request: DeskRequest) -> None:
+    def _answer_soon(self, request: CommandRequest) -> None:
         """Queues the answer, to be sent with the others at the end of this loop iteration."""
         if not self._answered:
             asyncio.get_running_loop().call_soon(self._answer)

@@ -1,6 +1,6 @@
-"""The interfaces between the server and a door on a WebSocket connection.
+"""What the server and an interface offer each other on a WebSocket connection.
 
-A handshake is an ordinary HTTP request, so it passes the same checks. A door accepts it by answering `Upgrade`.
+A handshake is an ordinary HTTP request, so it passes the same checks. An interface accepts it by answering `Upgrade`.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ TRY_AGAIN_LATER: Final = 1013
 
 
 class Sink(Protocol):
-    """The sending side of a connection, as the desk uses it. It need not be a WebSocket."""
+    """The sending side of a connection, as the service uses it. It need not be a WebSocket."""
 
     @property
     def is_busy(self) -> bool:
@@ -40,13 +40,13 @@ class Sink(Protocol):
 
 
 class Socket(Sink, Protocol):
-    """A WebSocket connection as the server offers it to a door."""
+    """A WebSocket connection as the server offers it to an interface."""
 
     @property
     def is_open(self) -> bool: ...
     @property
     def is_listening(self) -> bool:
-        """Whether the door may handle more messages.
+        """Whether the interface may handle more messages.
 
         It is False while too much output is unsent, while work that was passed to `hold` runs, and after the close.
         """
@@ -65,7 +65,7 @@ class PingingSocket(Socket, Protocol):
 
 
 class Conversation(Protocol):
-    """A door's handler for the messages of one WebSocket connection."""
+    """An interface's handler for the messages of one WebSocket connection."""
 
     @property
     def is_busy(self) -> bool:

@@ -1,6 +1,6 @@
-"""The middleware chain that every request passes before it reaches its door.
+"""The middleware chain that every request passes before it reaches its interface.
 
-request ──▶ find client address ──▶ log and count ──▶ choose door ──▶ check origin ──▶ admit ──▶ door
+request ──▶ find client address ──▶ log and count ──▶ choose interface ──▶ check origin ──▶ admit ──▶ interface
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from raftbook.serving.server.origins import AllowedOrigins, OnlyOwnPages
 from raftbook.serving.server.request_log import RequestLog
 
 
-class Door(NamedTuple):
+class Interface(NamedTuple):
     """One API of the server.
 
     It gets a request if the request's path, plus a trailing slash, starts with one of `paths`.
@@ -27,33 +27,38 @@ class Door(NamedTuple):
     paths: tuple[str, ...]
     app: ASGIApp
     routes: Sequence[Route]
-    """The door's routes. Metrics and logs use them to label requests."""
+    """The interface's routes. Metrics and logs use them to label requests."""
     refusal: Callable[[ProblemError], ASGIApp]
-    """Builds the response to a refused request, in the door's own format."""
+    """Builds the response to a refused request, in the interface's own format."""
     around: Callable[[ASGIApp], ASGIApp] = lambda app: app
-    """Wraps the door in its own middleware, which also sees refused requests."""
+    """Wraps the interface in its own middleware, which also sees refused requests."""
 
 
 class Entrance:
-    """The ASGI application of a process. The last door gets the requests that match no other door.
+    """The ASGI application of a process. The last interface gets the requests that match no other interface.
 
     `admit` raises ProblemError to refuse a request.
     """
 
     def __init__(
         self,
-        doors: Sequence[Door],
+        interfaces: Sequence[Interface],
         admit: Callable[[Scope], None],
         origins: AllowedOrigins,
         counts: RequestCounts,
         trusted_proxies: Iterable[str],
     ) -> None:
-        self.doors = doors
+        self.interfaces = interfaces
         self._ways = [
-            (door.paths, door.around(OnlyOwnPages(Checked(door.app, admit, door.refusal), origins, door.refusal)))
-            for door in doors
+            (
+                interface.paths,
+                interface.around(
+                    OnlyOwnPages(Checked(interface.app, admit, interface.refusal), origins, interface.refusal)
+                ),
+            )
+            for interface in interfaces
         ]
-        counts.expect(route for door in doors for route in door.routes)
+        counts.expect(route for interface in interfaces for route in interface.routes)
         self._app = ForwardedClients(RequestLog(self._dispatch, counts), trusted_proxies)
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:

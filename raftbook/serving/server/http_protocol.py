@@ -11,7 +11,7 @@
 | `max_held_body_bytes`, for the bodies of unanswered requests | 429 if no response has begun; close |
 | `write_timeout_s`, while the client reads nothing | abort |
 
-Input that is not HTTP gets a 400, and the connection is closed. If a door accepts a WebSocket handshake,
+Input that is not HTTP gets a 400, and the connection is closed. If an interface accepts a WebSocket handshake,
 websocket_protocol.py takes over. An upgrade to any other protocol is ignored. Without TLS, a client that half-closes
 the connection still gets its responses. A GET or HEAD is canceled when its client is gone.
 """
@@ -266,7 +266,7 @@ class NodeHttpProtocol(ClientConnection):
         self.read_on()
 
     def upgrade(self, fields: list[tuple[bytes, bytes]], begin: Begin) -> None:
-        """Switches the connection to WebSocket, after a door has accepted the handshake."""
+        """Switches the connection to WebSocket, after an interface has accepted the handshake."""
         assert self._offer is not None
         if self.transport.is_closing():
             return

@@ -19,7 +19,7 @@ from raftbook.serving.server.conversation import is_handshake
 from raftbook.serving.server.figures import RequestCounts
 
 KEY_ID: Final = "raftbook.key_id"
-"""The scope key under which a door stores the id of the caller's API key."""
+"""The scope key under which an interface stores the id of the caller's API key."""
 SLOW_S: Final = 10.0
 """Requests that take longer are logged at level info."""
 

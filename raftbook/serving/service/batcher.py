@@ -1,11 +1,11 @@
 # Compiled with mypyc.
-"""Passes the commands of all doors to the node's intake, and routes their reports back.
+"""Passes the commands of all interfaces to the node's intake, and routes their reports back.
 
     caller allowed? ──▶ node not draining? ──▶ node joined? ──▶ caller's batch done? ──▶ key still valid? ──▶ intake
 
-A `Reception` runs these checks for commands that are answered one by one. Each connection has its own, and all requests
-with a single command share one. Two kinds of request bypass it: a batch, which is accepted or refused as a whole, and a
-request that must wait, which would delay the others.
+A `CommandBatcher` runs these checks for commands that are answered one by one. Each connection has its own, and all
+requests with a single command share one. Two kinds of request bypass it: a batch, which is accepted or refused as a
+whole, and a request that must wait, which would delay the others.
 
 The commands of other clients may overtake a large batch that was answered with `pending`. Those of the same client may
 not, so they wait here until the batch is executed. The batch itself waits here for the commands that the node accepted
@@ -24,8 +24,8 @@ from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.serving.service.node import Service
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, DeskRequest, refused
-from raftbook.serving.service.stamping import Stamping, door_refusal
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, CommandRequest, refused
+from raftbook.serving.service.stamping import Stamping, admission_refusal
 from raftbook.serving.service.trade_terms import with_trade_terms
 from raftbook.serving.service.wrong_names import checked_cancel
 from raftbook.vocabulary.commands import CancelAll, CorrectTrade
@@ -135,9 +135,9 @@ class _Entered:
 
     __slots__ = ("first_sequence", "requests", "since", "waiting_count")
 
-    def __init__(self, requests: list[DeskRequest], since: float) -> None:
+    def __init__(self, requests: list[CommandRequest], since: float) -> None:
         self.first_sequence = 0
-        self.requests: list[DeskRequest | None] = [*requests]
+        self.requests: list[CommandRequest | None] = [*requests]
         self.waiting_count = len(requests)
         self.since = since
         """The time at which they were entered, on the event loop's clock."""
@@ -147,8 +147,8 @@ def _nothing(*_: object) -> None:
     pass
 
 
-class Reception:
-    """Passes one connection's commands to the node, and answers them. `Visit.enter` has checked the caller's rights.
+class CommandBatcher:
+    """Passes one connection's commands to the node, and answers them. Its channel has checked the rights.
 
     All commands that arrive in one loop iteration go to the node together, and that iteration's reports are answered
     together.
@@ -159,11 +159,11 @@ class Reception:
         self._service = service
         self._caller = caller
         self._answer = answer
-        self._arrived: list[DeskRequest] = []
+        self._arrived: list[CommandRequest] = []
         """Commands not yet passed to the node. They are passed in this loop iteration, unless they must wait."""
         self._behind_batches: set[Caller] = set()
         """The callers of the requests in `_arrived` that must wait, because an earlier batch of theirs was pending."""
-        self._without_terms: list[DeskRequest] = []
+        self._without_terms: list[CommandRequest] = []
         """The trade corrections in `_arrived` for which the details of the original trade must still be looked up."""
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
@@ -177,7 +177,7 @@ class Reception:
     def outstanding(self) -> int:
         return len(self._arrived) + self._waiting_count
 
-    def enter(self, requests: Sequence[DeskRequest]) -> None:
+    def enter(self, requests: Sequence[CommandRequest]) -> None:
         if not self._arrived:
             asyncio.get_running_loop().call_soon(self.hand_over)
         self._arrived.extend(requests)
@@ -232,15 +232,15 @@ class Reception:
         self._holding = None
         self.hand_over()
 
-    async def _with_terms(self, request: DeskRequest) -> Submission:
+    async def _with_terms(self, request: CommandRequest) -> Submission:
         try:
             return await with_trade_terms(self._service, request.command)
         except RaftbookError as error:
             if request.stamp is None:
                 raise
-            return door_refusal(request.caller or self._caller, error)
+            return admission_refusal(request.caller or self._caller, error)
 
-    async def _wait_and_enter(self, requests: list[DeskRequest], callers: list[Caller]) -> None:
+    async def _wait_and_enter(self, requests: list[CommandRequest], callers: list[Caller]) -> None:
         clock = asyncio.get_running_loop().time
         began_at = clock()
         try:
@@ -256,7 +256,7 @@ class Reception:
         self._holding = None
         self.hand_over()
 
-    def _enter(self, requests: list[DeskRequest]) -> None:
+    def _enter(self, requests: list[CommandRequest]) -> None:
         entered = _Entered(requests, asyncio.get_running_loop().time())
         commands = [request.command for request in requests]
         try:
@@ -277,7 +277,7 @@ class Reception:
         self._waiting_count += len(requests)
         self._give_up_overdue(entered, entered.since)
 
-    def _stamps(self, requests: list[DeskRequest]) -> list[bytes]:
+    def _stamps(self, requests: list[CommandRequest]) -> list[bytes]:
         if all(request.stamp is None for request in requests):
             return []
         now = self._stamping.now()
@@ -297,7 +297,7 @@ class Reception:
             stamps.append(encode_stamp(logged, number, after, until))
         return stamps
 
-    def _stop_waiting(self, entered: _Entered, sequence: int) -> DeskRequest | None:
+    def _stop_waiting(self, entered: _Entered, sequence: int) -> CommandRequest | None:
         """Removes a request so that it can be answered. Returns None if it has been answered before."""
         request = entered.requests[sequence - entered.first_sequence]
         if request is not None:
@@ -319,7 +319,7 @@ class Reception:
 
     def _tell(self) -> None:
         reported, self._reported = self._reported, []
-        answered: list[DeskRequest] = []
+        answered: list[CommandRequest] = []
         for entered, reports in reported:
             for report in reports:
                 request = self._stop_waiting(entered, report.sequence)
@@ -348,7 +348,7 @@ class Reception:
         """Answers `pending` to the requests whose deadline has passed, and sets the alarm for the next deadline."""
         soonest = _NEVER
         sequence = entered.first_sequence
-        overdue: list[DeskRequest] = []
+        overdue: list[CommandRequest] = []
         for request in entered.requests:
             if request is not None:
                 deadline = entered.since + request.wait_s
@@ -366,7 +366,7 @@ class Reception:
 
 
 async def awaited(
-    enter: Callable[[Sequence[DeskRequest]], None],
+    enter: Callable[[Sequence[CommandRequest]], None],
     caller: Caller,
     command: Submission,
     wait_s: float,
@@ -375,7 +375,7 @@ async def awaited(
     """Enters one command, and returns its report. `enter` must deliver its answers to `wake`. Raises RaftbookError."""
     caller.has_submitted = True
     answered = asyncio.get_running_loop().create_future()
-    request = DeskRequest(command, wait_s, answered, stamp)
+    request = CommandRequest(command, wait_s, answered, stamp)
     request.caller = caller
     enter([request])
     await answered
@@ -385,7 +385,7 @@ async def awaited(
     return report
 
 
-def wake(requests: Sequence[DeskRequest]) -> None:
+def wake(requests: Sequence[CommandRequest]) -> None:
     for request in requests:
         answered = cast("asyncio.Future[None]", request.label)
         if not answered.done():  # The waiting task may have been canceled.
@@ -393,16 +393,16 @@ def wake(requests: Sequence[DeskRequest]) -> None:
 
 
 @final
-class RequestReception:
+class RequestBatcher:
     """Submits the commands of single requests, such as HTTP calls, and awaits their reports.
 
-    `nobody` is a placeholder caller, without a key, for the shared `Reception`. Each request has its own caller.
+    `nobody` is a placeholder caller, without a key, for the shared `CommandBatcher`. Each request has its own caller.
     """
 
     def __init__(self, service: Service, stamping: Stamping, nobody: Caller) -> None:
         self._stamping = stamping
         self._service = service
-        self._shared = Reception(service, stamping, nobody, wake)
+        self._shared = CommandBatcher(service, stamping, nobody, wake)
 
     async def submit(
         self,

@@ -12,14 +12,14 @@ from raftbook.security.rate_limits import RecentRequests, RequestLimit
 from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
-from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
 NO_KEY: Final = "this server requires an API key; send `authenticate` first"
 
 
 class Rules:
-    """The rate limits and the key lookup that all callers of a desk share. A limit of 0 means no limit.
+    """The rate limits and the key lookup that all callers of a service share. A limit of 0 means no limit.
 
     `current` returns the latest record of a key, or raises a 401 problem. If `current` is None, no keys are required.
     """
@@ -200,7 +200,7 @@ class Caller:
             self.check_role(Role.TRADE)
             self.check_account(command.account)
         else:
-            self.check_role(Role.TRADE if isinstance(command, DoorRefusal) else Role.ADMIN)
+            self.check_role(Role.TRADE if isinstance(command, AdmissionRefusal) else Role.ADMIN)
 
     def check_certificate(self, _: NodeRecord, /) -> None:
         """Checks that the caller may get a certificate for this node."""

@@ -1,6 +1,6 @@
-"""The interface between doors and the exchange: `Desk`, and a `Visit` for each connection.
+"""What all protocols call: `ExchangeService`, and a `CommandChannel` for each connection.
 
-node_desk.py implements it for a node, and extras/shards/service.py for a shard gateway.
+on_node.py implements it for a node, and extras/shards/service.py for a shard gateway.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.disclosure import ReportWriter
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.keys import Keys
-from raftbook.serving.service.request import Answer, DeskRequest, refused
-from raftbook.serving.service.stamping import door_refusal
+from raftbook.serving.service.request import Answer, CommandRequest, refused
+from raftbook.serving.service.stamping import admission_refusal
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
 
@@ -37,7 +37,7 @@ Place = tuple[str, ...]
 
 
 class Client(NamedTuple):
-    """The outlet and the callbacks that the desk uses to send messages to a connection's client."""
+    """The outlet and the callbacks that the service uses to send messages to a connection's client."""
 
     outlet: Outlet
     answer: Answer = lambda _: None
@@ -59,14 +59,14 @@ class SubscriptionOptions(NamedTuple):
     """Called if the subscription ends later with an error."""
 
 
-class Desk(ABC):
-    """Admits the requests and connections of all doors in a process.
+class ExchangeService(ABC):
+    """Admits the requests and connections of all interfaces in a process.
 
     Use it only on the event loop. Without `keys`, no keys are required.
     """
 
     relays_binary = False
-    """Whether this desk's visits forward binary orders to a node. If so, some answers to those orders are JSON."""
+    """Whether this service's channels forward binary orders to a node. If so, some answers to those orders are JSON."""
     is_leaving = False
     """Whether the node is shutting down, and is gradually moving its many clients to other nodes.
 
@@ -91,8 +91,8 @@ class Desk(ABC):
         return 0.0
 
     @abstractmethod
-    def visit(self, caller: Caller, client: Client) -> Visit:
-        """Returns the Visit for a new connection. The door must close it."""
+    def open_channel(self, caller: Caller, client: Client) -> CommandChannel:
+        """Returns the CommandChannel for a new connection. The interface must close it."""
 
     def reading(self, caller: Caller, size: int) -> AbstractAsyncContextManager[None]:
         """Returns the context manager in which to build an answer that reads `size` orders.
@@ -120,26 +120,26 @@ class Desk(ABC):
         return await self.slices.encoded(document, media_type)
 
 
-class Visit(ABC):
-    """The desk's side of one client connection: its commands and its subscriptions.
+class CommandChannel(ABC):
+    """The service's side of one client connection: its commands and its subscriptions.
 
     It ends if its key is revoked, or if the client reads too slowly (feeds/outlet.py).
     """
 
     TAKES_COMMANDS = True
-    """Whether a door may decode a Command itself, which is faster than calling `command_of`.
+    """Whether an interface may decode a Command itself, which is faster than calling `command_of`.
 
-    If False, the door must call `command_of`, and the cluster to which the command is forwarded checks the rights.
+    If False, the interface must call `command_of`, and the cluster to which the command is forwarded checks the rights.
     """
 
-    def __init__(self, desk: Desk, caller: Caller, client: Client) -> None:
+    def __init__(self, service: ExchangeService, caller: Caller, client: Client) -> None:
         self.caller = caller
         self.client = client
-        self._limits = desk.limits
-        self._jobs = desk.jobs
+        self._limits = service.limits
+        self._jobs = service.jobs
         self._canceled_at_end: dict[str, CancelAll] = {}
-        if desk.keys is not None:
-            desk.keys.watch(self)
+        if service.keys is not None:
+            service.keys.watch(self)
 
     def end_if_revoked(self) -> None:
         try:
@@ -152,7 +152,7 @@ class Visit(ABC):
 
         Commands that the client has already sent are still executed, but get no answer.
         """
-        # Drop the references to the door. The door refers to this visit, so they would form a cycle.
+        # Drop the references to the interface. The interface refers to this channel, so they would form a cycle.
         self.client = Client(self.client.outlet)
         for place in list(self.subscriptions):
             self.unsubscribe(place)
@@ -166,8 +166,8 @@ class Visit(ABC):
 
     # Submitting the connection's commands.
 
-    def enter(self, requests: Sequence[DeskRequest]) -> None:
-        """Submits the commands in order, after all earlier commands of this visit. It never waits.
+    def enter(self, requests: Sequence[CommandRequest]) -> None:
+        """Submits the commands in order, after all earlier commands of this channel. It never waits.
 
         Each command gets exactly one answer: a report, or a problem. No task, future or timer is created per command.
         """
@@ -177,10 +177,10 @@ class Visit(ABC):
         if requests:
             self._enter(requests)
 
-    def _allowed(self, requests: Sequence[DeskRequest], room: int) -> list[DeskRequest]:
+    def _allowed(self, requests: Sequence[CommandRequest], room: int) -> list[CommandRequest]:
         """Returns up to `room` requests that pass the checks of key, rate and rights. Refuses the others."""
-        allowed: list[DeskRequest] = []
-        others: list[DeskRequest] = []
+        allowed: list[CommandRequest] = []
+        others: list[CommandRequest] = []
         # The connection's key cannot change meanwhile. A request with a key of its own is already counted.
         own = [request for request in requests if request.caller is None]
         try:
@@ -209,7 +209,7 @@ class Visit(ABC):
                     except ProblemError as forbidden:
                         if request.stamp is None:
                             raise
-                        request.command = door_refusal(caller, forbidden)
+                        request.command = admission_refusal(caller, forbidden)
                 caller.count_orders(request.command)
             except RaftbookError as error:
                 others += refused([request], error)
@@ -220,7 +220,7 @@ class Visit(ABC):
         return allowed
 
     def cancel_on_close(self, account: str) -> None:
-        """Arranges for all orders of the account to be canceled when this visit ends."""
+        """Arranges for all orders of the account to be canceled when this channel ends."""
         command = CancelAll(account)
         self.caller.count_request()
         self.caller.check_command(command)
@@ -263,13 +263,13 @@ class Visit(ABC):
 
     @abstractmethod
     def command_of(self, op: str, fields: Mapping[str, object]) -> object:
-        """Builds the `command` of a DeskRequest from its JSON fields. Raises InvalidCommandError or ProblemError."""
+        """Builds the `command` of a CommandRequest from its JSON fields. Raises InvalidCommandError or ProblemError."""
 
     @abstractmethod
     def writer(self) -> ReportWriter:
         """Returns a writer of reports that hides what the caller may not see. Do not keep it across an await."""
 
-    def warnings(self, _executed: Sequence[DeskRequest], /) -> Mapping[DeskRequest, str]:
+    def warnings(self, _executed: Sequence[CommandRequest], /) -> Mapping[CommandRequest, str]:
         """Returns the warnings for commands that were rejected or concern order lists. See report_warnings.py."""
         return {}
 
@@ -288,11 +288,11 @@ class Visit(ABC):
     def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None: ...
 
     @abstractmethod
-    def _enter(self, requests: Sequence[DeskRequest]) -> None: ...
+    def _enter(self, requests: Sequence[CommandRequest]) -> None: ...
 
     @abstractmethod
     async def _finish(self) -> None:
-        """Waits until all commands of this visit have been passed to the node or the upstream cluster."""
+        """Waits until all commands of this channel have been passed to the node or the upstream cluster."""
 
     @abstractmethod
     async def _cancel_all(self, command: CancelAll) -> None:

@@ -14,7 +14,7 @@ from raftbook.serving.service.reads import Reads
 
 @dataclass
 class FixFigures:
-    """The counters of the FIX door. They stay 0 at a node without FIX, which must not load `fix/`."""
+    """The counters of the FIX acceptor. They stay 0 at a node without FIX, which must not load `extras/fix/`."""
 
     connections: Counter[str] = field(default_factory=Counter)
     refused_logons: int = 0

@@ -10,23 +10,23 @@ from starlette.types import Scope
 from raftbook.security.client_addresses import source_of
 from raftbook.serving.server.request_log import KEY_ID
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import Desk
+from raftbook.serving.service.exchange_service import ExchangeService
 
 _CALLER: Final = "raftbook.caller"
-_DESK: Final = "raftbook.serving.service"
+_SERVICE: Final = "raftbook.serving.service"
 
 
-def admit(desk: Desk, scope: Scope) -> None:
+def admit(service: ExchangeService, scope: Scope) -> None:
     """Admits a request, and stores its caller in the scope. An IPv6 client is identified by its site's network."""
     client = scope.get("client")
-    scope[_CALLER] = desk.admit("unknown" if client is None else source_of(client[0]))
-    scope[_DESK] = desk
+    scope[_CALLER] = service.admit("unknown" if client is None else source_of(client[0]))
+    scope[_SERVICE] = service
 
 
-def desk_of(scope: Scope) -> Desk:
-    """The desk that has admitted the request."""
-    desk: Desk = scope[_DESK]
-    return desk
+def service_of(scope: Scope) -> ExchangeService:
+    """The service that has admitted the request."""
+    service: ExchangeService = scope[_SERVICE]
+    return service
 
 
 def caller_of(scope: Scope) -> Caller:

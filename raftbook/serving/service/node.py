@@ -1,4 +1,4 @@
-"""The interfaces that a desk needs from its node.
+"""What the exchange service needs from its node.
 
 `NodeService` implements and documents them. `MemoryService` implements them without a cluster.
 """

@@ -1,4 +1,4 @@
-"""The Desk of a node: checks and submits the commands of clients, and serves their reports and subscriptions."""
+"""A node's ExchangeService: checks and submits clients' commands, and serves their reports and subscriptions."""
 
 from __future__ import annotations
 
@@ -27,10 +27,16 @@ from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
 from raftbook.security.hmac_secrets import read_master
 from raftbook.serving.service.archived_trades import latest_trades
-from raftbook.serving.service.batcher import Reception, RequestReception, check_not_draining
+from raftbook.serving.service.batcher import CommandBatcher, RequestBatcher, check_not_draining
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.exchange_service import Client, Desk, Place, SubscriptionOptions, Visit
+from raftbook.serving.service.exchange_service import (
+    Client,
+    CommandChannel,
+    ExchangeService,
+    Place,
+    SubscriptionOptions,
+)
 from raftbook.serving.service.feeds.delivery import Delivery, MessageChannel, Subscription
 from raftbook.serving.service.feeds.empty_updates import HURRY_S
 from raftbook.serving.service.feeds.staleness import StaleNotices
@@ -38,7 +44,7 @@ from raftbook.serving.service.keys import ClusterKeys
 from raftbook.serving.service.node import Service
 from raftbook.serving.service.reads import Reads
 from raftbook.serving.service.report_warnings import ReportWarnings
-from raftbook.serving.service.request import DeskRequest, random_client_order_id
+from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
 from raftbook.serving.service.trade_terms import Lookups, with_trade_terms
 from raftbook.time_zones import with_offsets
@@ -81,71 +87,71 @@ def _without_new_orders(
     return others, dict(sorted({**errors, **refused}.items()))
 
 
-class NodeDesk(Desk):
+class NodeExchangeService(ExchangeService):
     proxy_checked_at = float("-inf")
     """The loop time of the last health check by a proxy that can drain a node, such as deploy/haproxy.cfg."""
 
-    def __init__(self, service: Service) -> None:
-        config = service.config
-        keys = ClusterKeys(service) if config.security.require_keys else None
+    def __init__(self, node_service: Service) -> None:
+        config = node_service.config
+        keys = ClusterKeys(node_service) if config.security.require_keys else None
         current = None if keys is None else keys.current
-        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, service.clock)
-        super().__init__(config.limits, rules, keys, service.jobs)
-        self._service = service
-        self.stamping = Stamping(service)
-        self._reception = RequestReception(service, self.stamping, Caller(rules, ""))
-        self.clock = service.clock
-        self.origin = service.origin
-        self.listen_to_entries = service.listen_to_feed
-        self.reads: Reads = service
+        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, node_service.clock)
+        super().__init__(config.limits, rules, keys, node_service.jobs)
+        self._node_service = node_service
+        self.stamping = Stamping(node_service)
+        self._batcher = RequestBatcher(node_service, self.stamping, Caller(rules, ""))
+        self.clock = node_service.clock
+        self.origin = node_service.origin
+        self.listen_to_entries = node_service.listen_to_feed
+        self.reads: Reads = node_service
         master_file = config.security.hmac_master_file
         self.hmac_master = None if master_file is None else read_master(Path(master_file))
-        self.delivery = Delivery(lambda: service.feed, self.slices, partial(latest_trades, service.history))
-        self.stale_notices = StaleNotices(lambda: service.stale_since)
-        service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
+        self.delivery = Delivery(lambda: node_service.feed, self.slices, partial(latest_trades, node_service.history))
+        self.stale_notices = StaleNotices(lambda: node_service.stale_since)
+        node_service.listen_to_feed(self.delivery.changed, self.delivery.has_subscribers)
 
-    def visit(self, caller: Caller, client: Client) -> NodeVisit:
-        return NodeVisit(self, self._service, caller, client)
+    def open_channel(self, caller: Caller, client: Client) -> NodeChannel:
+        return NodeChannel(self, self._node_service, caller, client)
 
     @property
     def unconfirmed_s(self) -> float:
-        return self._service.unconfirmed_s
+        return self._node_service.unconfirmed_s
 
     def note_answer(self, caller: Caller, /) -> None:
         self.delivery.hurry(caller.name)
 
     def rival_clocks_ahead_ns(self) -> tuple[int, ...]:
-        return self._service.rival_clocks_ahead_ns
+        return self._node_service.rival_clocks_ahead_ns
 
     def check_not_draining(self) -> None:
-        check_not_draining(self._service)
+        check_not_draining(self._node_service)
 
     @property
     def is_ready(self) -> bool:
         """Whether the node has a leader, and has caught up with it."""
-        return self._service.ready
+        return self._node_service.ready
 
     @property
     def trouble(self) -> str | None:
         """The reason why clients should use another node, or None. An election is not such a reason."""
-        service = self._service
-        if service.draining:
+        node_service = self._node_service
+        if node_service.draining:
             return "the node stops"
-        if service.storage_full:
+        if node_service.storage_full:
             return "the disk of the node is full"
-        return None if service.stale_since is None else "the node is cut off from the majority"
+        return None if node_service.stale_since is None else "the node is cut off from the majority"
 
     @property
     def order_refusal(self) -> str:
         """The message with which the node refuses new orders, or "" if it accepts them."""
-        return self._service.submissions.order_refusal
+        return self._node_service.submissions.order_refusal
 
     async def catch_up(self, at_least: int | None, *, is_linearizable: bool, wait_s: float) -> None:
         """Waits until the node has applied index `at_least`. A linearizable read also waits for all earlier entries."""
-        if at_least is not None and self._service.state.index < at_least:
-            await self._service.submissions.wait_applied(at_least, timeout_s=wait_s)
+        if at_least is not None and self._node_service.state.index < at_least:
+            await self._node_service.submissions.wait_applied(at_least, timeout_s=wait_s)
         if is_linearizable:
-            await self._service.submissions.barrier(timeout_s=wait_s)
+            await self._node_service.submissions.barrier(timeout_s=wait_s)
 
     # Lookups in the state that are needed to decode and complete a command.
 
@@ -160,7 +166,7 @@ class NodeDesk(Desk):
                 return command
             if type(command) is RemoveNode and not conditions.accept_history_loss:
                 self._check_removal(caller, command)
-            return admitted(command, conditions, self._service.state.exchange, self._service.log_time_now)
+            return admitted(command, conditions, self._node_service.state.exchange, self._node_service.log_time_now)
 
         return admit
 
@@ -169,7 +175,7 @@ class NodeDesk(Desk):
             caller.check_command(command)
         except ProblemError:
             return  # The command will be refused anyway.
-        if self._service.may_lose_history(command.node_id):
+        if self._node_service.may_lose_history(command.node_id):
             raise InvalidCommandError(
                 f"accept_history_loss: {command.node_id} may have the only copy of some history; ask another node, "
                 "whose history has no gap, or set this field to give that part up",
@@ -178,7 +184,7 @@ class NodeDesk(Desk):
 
     def decimals(self, caller: Caller) -> Decimals:
         """Returns a lazy lookup of decimal places. It is used only when a command cannot be decoded."""
-        return ExchangeDecimals(self._service.state.exchange, caller.is_for)
+        return ExchangeDecimals(self._node_service.state.exchange, caller.is_for)
 
     def completed(self, caller: Caller, command: Command) -> Command:
         """Adds the time zone's offsets to a `SetSchedule`, and returns other commands unchanged.
@@ -190,11 +196,11 @@ class NodeDesk(Desk):
         if type(command) is not SetSchedule:
             return command
         caller.check_command(command)  # Check the rights first: looking up a time zone takes milliseconds.
-        return with_offsets(command, self._service.log_time_now)
+        return with_offsets(command, self._node_service.log_time_now)
 
     def check_level(self, command: Command) -> None:
         """Raises NotEnabledError if the cluster's feature level is too low for the command."""
-        self._service.submissions.check_level(command)
+        self._node_service.submissions.check_level(command)
 
     async def with_trade_terms(self, caller: Caller, command: Command, lookups: Lookups | None = None) -> Command:
         """Adds the original trade's terms to a `CorrectTrade`, and returns other commands unchanged.
@@ -204,7 +210,7 @@ class NodeDesk(Desk):
         if type(command) is not CorrectTrade:
             return command
         caller.check_command(command)
-        completed = await with_trade_terms(self._service, command, lookups)
+        completed = await with_trade_terms(self._node_service, command, lookups)
         caller.check_current()  # The key may have been revoked meanwhile.
         return completed
 
@@ -226,7 +232,7 @@ class NodeDesk(Desk):
         allowed: list[Command] = []
         errors: dict[int, RaftbookError] = {}
         lookups = Lookups()
-        is_newest = self._service.state.exchange.feature_level == NEWEST_LEVEL
+        is_newest = self._node_service.state.exchange.feature_level == NEWEST_LEVEL
         for place, element in enumerate(elements):
             if isinstance(element, RaftbookError):
                 errors[place] = element
@@ -234,7 +240,7 @@ class NodeDesk(Desk):
             try:
                 caller.check_command(element)
                 if not is_newest:
-                    self._service.submissions.check_level(element)
+                    self._node_service.submissions.check_level(element)
                 if type(element) is CorrectTrade:
                     await self.slices.yield_now()
                     allowed.append(await self.with_trade_terms(caller, element, lookups))
@@ -257,11 +263,11 @@ class NodeDesk(Desk):
         when_joined: Callable[[], None] = lambda: None,
         stamp: Stamp | None = None,
     ) -> Coroutine[None, None, Sequence[Report]]:
-        """Submits the commands of one request, and returns their reports. See `RequestReception.submit`."""
-        return self._reception.submit(caller, commands, wait_s, when_joined, stamp)
+        """Submits the commands of one request, and returns their reports. See `RequestBatcher.submit`."""
+        return self._batcher.submit(caller, commands, wait_s, when_joined, stamp)
 
     def writer(self, caller: Caller) -> ReportWriter:
-        exchange = self._service.state.exchange
+        exchange = self._node_service.state.exchange
         return ReportWriter(exchange.instruments, caller, exchange.live_books)
 
     async def control_session(
@@ -273,12 +279,14 @@ class NodeDesk(Desk):
         """
         caller.check_current()
         caller.check_role(Role.ADMIN)
-        service = self._service
-        command = SessionControl(session_id, action, refuses_loss, service.log_time_now + _CONTROL_S * 10**9)
-        sequence = service.submissions.enter_for_session("", [(command, None)])
+        node_service = self._node_service
+        command = SessionControl(session_id, action, refuses_loss, node_service.log_time_now + _CONTROL_S * 10**9)
+        sequence = node_service.submissions.enter_for_session("", [(command, None)])
         execution = None
         with contextlib.suppress(NotHeldError):
-            (report,) = await service.submissions.submission(service.origin, sequence, 1, wait_s=2 * _CONTROL_S)
+            (report,) = await node_service.submissions.submission(
+                node_service.origin, sequence, 1, wait_s=2 * _CONTROL_S
+            )
             execution = report.execution
         if execution is None:
             raise OutcomeUnknownError(
@@ -291,50 +299,50 @@ class NodeDesk(Desk):
             raise ProblemError(409, event.reason.value, f"{why}, and nothing was done; try again")
 
 
-class NodeVisit(Visit):
-    def __init__(self, desk: NodeDesk, service: Service, caller: Caller, client: Client) -> None:
-        super().__init__(desk, caller, client)
-        self._desk = desk
+class NodeChannel(CommandChannel):
+    def __init__(self, service: NodeExchangeService, node_service: Service, caller: Caller, client: Client) -> None:
+        super().__init__(service, caller, client)
         self._service = service
-        self._reception = Reception(service, desk.stamping, caller, client.answer)
+        self._node_service = node_service
+        self._batcher = CommandBatcher(node_service, service.stamping, caller, client.answer)
         self._subscriptions: dict[Place, Subscription] = {}
 
     # Decoding and submitting the connection's commands.
 
     @property
     def outstanding(self) -> int:
-        return self._reception.outstanding
+        return self._batcher.outstanding
 
     def command_of(self, op: str, fields: Mapping[str, object]) -> Command:
-        admit, decimals = self._desk.admission(self.caller), self._desk.decimals(self.caller)
+        admit, decimals = self._service.admission(self.caller), self._service.decimals(self.caller)
         command = command_from_fields(
             op, fields, generate_client_order_id=random_client_order_id, admit=admit, decimals=decimals
         )
-        return self._desk.completed(self.caller, command)
+        return self._service.completed(self.caller, command)
 
     def writer(self) -> ReportWriter:
-        return self._desk.writer(self.caller)
+        return self._service.writer(self.caller)
 
-    def warnings(self, executed: Sequence[DeskRequest], /) -> Mapping[DeskRequest, str]:
-        warnings = ReportWarnings(self._desk.reads, self.caller, [request.command for request in executed])
+    def warnings(self, executed: Sequence[CommandRequest], /) -> Mapping[CommandRequest, str]:
+        warnings = ReportWarnings(self._service.reads, self.caller, [request.command for request in executed])
         found = warnings.of([cast("Report", request.report) for request in executed])
         return {executed[place]: warning for place, warning in found.items()}
 
-    def _enter(self, requests: Sequence[DeskRequest]) -> None:
-        self._reception.enter(requests)
+    def _enter(self, requests: Sequence[CommandRequest]) -> None:
+        self._batcher.enter(requests)
 
     async def _finish(self) -> None:
-        self._desk.stale_notices.closed(self.client.outlet)
-        self._desk.delivery.figures.dropped += self.client.outlet.has_fallen_behind
-        await self._reception.close()
+        self._service.stale_notices.closed(self.client.outlet)
+        self._service.delivery.figures.dropped += self.client.outlet.has_fallen_behind
+        await self._batcher.close()
 
     async def _cancel_all(self, command: CancelAll) -> None:
         for pause_s in _PAUSES_S:
             await asyncio.sleep(pause_s)
             with contextlib.suppress(BusyError):
                 # If the caller has a batch pending, the cancel is queued after it.
-                batch_of = self.caller.name if self._service.submissions.has_batch_of(self.caller.name) else None
-                await self._service.submissions.submit([command], wait_s=0.0, batch_of=batch_of)
+                batch_of = self.caller.name if self._node_service.submissions.has_batch_of(self.caller.name) else None
+                await self._node_service.submissions.submit([command], wait_s=0.0, batch_of=batch_of)
                 return
         raise BusyError("the intake stays full")
 
@@ -347,13 +355,13 @@ class NodeVisit(Visit):
     def enter_for_session(self, account: str, steps: Sequence[SessionStep]) -> range:
         """Submits all of a FIX session's `steps` or none of them, and returns their sequence numbers.
 
-        The door must already have counted each request once against the rate limits.
+        The interface must already have counted each request once against the rate limits.
 
         Raises:
             BusyError, StorageFullError: call again later, with the same first step.
             ProblemError: the caller may not send one of the requests.
         """
-        if self._service.submissions.has_batch_of(self.caller.name) and any(
+        if self._node_service.submissions.has_batch_of(self.caller.name) and any(
             request is not None for _, request in steps
         ):
             raise BusyError("an earlier batch of this client is not executed yet")
@@ -362,7 +370,7 @@ class NodeVisit(Visit):
             self.caller.check_current()
         for command in checked:
             self.caller.check_command(command)
-        first_sequence = self._service.submissions.enter_for_session(account, steps)
+        first_sequence = self._node_service.submissions.enter_for_session(account, steps)
         for command in checked:
             self.caller.count_orders(command)
         return range(first_sequence, first_sequence + len(steps))
@@ -388,24 +396,24 @@ class NodeVisit(Visit):
             options.fail(problem)
 
         if isinstance(channel, TapeChannel):
-            service = self._service
-            level = service.state.exchange.feature_level
-            if level < TAPE_LEVEL and not service.ready:
+            node_service = self._node_service
+            level = node_service.state.exchange.feature_level
+            if level < TAPE_LEVEL and not node_service.ready:
                 raise NotReadyError("this node has not caught up yet; try again, or use another node")
             if level < TAPE_LEVEL:
                 raise NotEnabledError(
                     f"the cluster has feature level {level}, but the tape needs {TAPE_LEVEL}; when all nodes run this "
                     "release, its operator raises the level with `raftbook cluster upgrade`"
                 )
-            channel = channel._replace(blocks=lambda: service.state.blocks)
+            channel = channel._replace(blocks=lambda: node_service.state.blocks)
         self.follow(place, channel, options._replace(fail=fail))
 
     def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:
         """Subscribes without the checks of `subscribe`. Use it for public channels, or after checking the caller."""
         self.unsubscribe(place)
         outlet, tell_stale = self.client.outlet, self.client.tell_stale
-        self._desk.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
-        self._subscriptions[place] = self._desk.delivery.subscribe(self.caller.name, outlet, channel, *options)
+        self._service.stale_notices.subscribing(outlet, self._subscriptions, lambda since: tell_stale(since, None))
+        self._subscriptions[place] = self._service.delivery.subscribe(self.caller.name, outlet, channel, *options)
 
     def merge_empty_updates(self) -> None:
         """Lets the node delay and merge the caller's tape updates that have no entries.
@@ -422,11 +430,11 @@ class NodeVisit(Visit):
 
     def hurry_tape(self) -> None:
         if _TAPE in self._subscriptions:
-            self._desk.delivery.hurry(self.caller.name, HURRY_S)
+            self._service.delivery.hurry(self.caller.name, HURRY_S)
 
     def unsubscribe(self, place: Place) -> int | None:
         subscription = self._subscriptions.pop(place, None)
         if subscription is None:
             return None
-        self._desk.delivery.unsubscribe(subscription)
+        self._service.delivery.unsubscribe(subscription)
         return subscription.position

@@ -1,4 +1,4 @@
-"""The read-only interface of a node, for doors. Nothing here submits a command."""
+"""The read-only view of a node, for all protocols. Nothing here submits a command."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _AnswerT = TypeVar("_AnswerT")
 
 
 class History(Protocol):
-    """Answers queries about the past. `HistoryKeeper` documents the methods."""
+    """Answers queries about the past. `HistoryClient` documents the methods."""
 
     @property
     def fault(self) -> str | None: ...
@@ -28,7 +28,7 @@ class Reports(Protocol):
 
 
 class Reads(Protocol):
-    """A read-only view of a node. Everything that a door reads between two awaits is from the same log index."""
+    """A read-only view of a node. Everything that an interface reads between two awaits is from the same log index."""
 
     @property
     def config(self) -> Config: ...

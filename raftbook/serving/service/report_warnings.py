@@ -58,7 +58,7 @@ _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
 """The only refusal reasons that can get a warning.
 
-They are stored as bytes, so that a door can compare them without decoding the refusal.
+They are stored as bytes, so that an interface can compare them without decoding the refusal.
 """
 
 

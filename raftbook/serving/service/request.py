@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""The record of one client's command while the desk handles it. It also carries the report or error back."""
+"""The record of one client's command while the service handles it. It also carries the report or error back."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ the usual answer is final.
 
 @final
 @mypyc_attr(acyclic=True)
-class DeskRequest:
+class CommandRequest:
     """One command of a client, and later its answer.
 
-    `command` is a Command, or the result of `Visit.command_of`. `label` is for the door's own use. The answer is either
-    `report` or `problem`. If the command is not executed within `wait_s`, the report says `pending`.
+    `command` is a Command, or the result of `CommandChannel.command_of`. `label` is for the interface's own use. The
+    answer is either `report` or `problem`. If the command is not executed within `wait_s`, the report says `pending`.
     """
 
     __slots__ = ("caller", "command", "label", "problem", "report", "stamp", "wait_s")
@@ -40,16 +40,16 @@ class DeskRequest:
         self.stamp = stamp
         """The stamp as the client sent it, or None.
 
-        If a stamped command is refused, `command` becomes a DoorRefusal, since the refusal must go through the log.
+        If a stamped command is refused, `command` becomes an AdmissionRefusal, since that must go through the log.
         """
         self.caller: Caller | None = None
         """The caller, if the command came with its own key. Such a command has already been counted against the rate
-        limits. None means the caller of the visit.
+        limits. None means the caller of the channel.
         """
         self.report: Report | Json | None = None
         """The command's report, as JSON if it is from a shard.
 
-        Write it with `Visit.writer`, which leaves out what the caller may not see.
+        Write it with `CommandChannel.writer`, which leaves out what the caller may not see.
         """
         self.problem: RaftbookError | None = None
 
@@ -60,11 +60,11 @@ class DeskRequest:
         return problem
 
 
-Answer = Callable[[Sequence[DeskRequest]], None]
+Answer = Callable[[Sequence[CommandRequest]], None]
 """A callback that sends the answers of these requests to the client. It must not raise."""
 
 
-def refused(requests: Sequence[DeskRequest], error: Exception) -> Sequence[DeskRequest]:
+def refused(requests: Sequence[CommandRequest], error: Exception) -> Sequence[CommandRequest]:
     """Sets the error as the answer of each request, and returns the requests."""
     problem = error if isinstance(error, RaftbookError) else unexpected(error)
     # Avoid a reference cycle, which a node's garbage collector would miss: the traceback's frames hold the requests.

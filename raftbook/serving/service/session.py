@@ -1,4 +1,4 @@
-"""The base class for the WebSocket sessions of all doors."""
+"""The base class for the WebSocket sessions of all interfaces."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 from raftbook.formats.json import Json
 from raftbook.serving.server.conversation import POLICY_VIOLATION, Socket
 from raftbook.serving.server.formats.frames import Encoding
-from raftbook.serving.service.exchange_service import Desk, Visit
+from raftbook.serving.service.exchange_service import CommandChannel, ExchangeService
 from raftbook.serving.service.feeds.outlet import Outlet
 
 MAX_MALFORMED_IN_A_ROW: Final = 16
@@ -18,12 +18,12 @@ MAX_MALFORMED_IN_A_ROW: Final = 16
 class Session(ABC):
     """A Conversation (server/conversation.py) that handles a client's messages one at a time."""
 
-    _visit: Visit
-    """Each door's subclass creates the visit."""
+    _channel: CommandChannel
+    """Each interface's subclass creates the channel."""
 
-    def __init__(self, desk: Desk, socket: Socket) -> None:
+    def __init__(self, service: ExchangeService, socket: Socket) -> None:
         self._socket = socket
-        self._outlet = Outlet(socket, desk.limits.subscriber_backlog_bytes)
+        self._outlet = Outlet(socket, service.limits.subscriber_backlog_bytes)
         self._malformed_in_a_row = 0
 
     @abstractmethod
@@ -36,7 +36,7 @@ class Session(ABC):
 
     @property
     def is_busy(self) -> bool:
-        return self._visit.outstanding > 0
+        return self._channel.outstanding > 0
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
         for taken, message in enumerate(messages, 1):
@@ -49,7 +49,7 @@ class Session(ABC):
         self._outlet.say(self._farewell())
 
     async def closed(self) -> None:
-        await self._visit.close()
+        await self._channel.close()
 
     def _count_malformed(self) -> None:
         """Counts a malformed frame, and closes the connection after too many in a row."""

@@ -20,7 +20,7 @@ from raftbook.serving.server.formats.problems import malformed, problem_of, stam
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.node import Service
 from raftbook.vocabulary.readers.encoded_orders import Submission
-from raftbook.vocabulary.stamp_bytes import MINUTE, DoorRefusal, encode_stamp, minute_of
+from raftbook.vocabulary.stamp_bytes import MINUTE, AdmissionRefusal, encode_stamp, minute_of
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
 from raftbook.vocabulary.types import ALL_ACCOUNTS, STAMPS_LEVEL
 
@@ -40,7 +40,7 @@ Together with MAX_DETAIL_BYTES, it keeps such a refusal shorter than the longest
 _ABOUT_THE_COMMAND: Final = (400, 403, 409)
 
 
-def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
+def admission_refusal(caller: Caller, error: RaftbookError) -> AdmissionRefusal:
     """Returns the refusal that is written to the log in place of a stamped command that failed with `error`.
 
     Raises `error` instead if the fault lies with the request or the node rather than with the command, or if the caller
@@ -52,7 +52,7 @@ def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
     account = caller.record.accounts[0] if caller.record is not None and caller.record.accounts else ALL_ACCOUNTS
     named = problem.members.get("field")
     field = _loggable(named, _MAX_FIELD_BYTES) if isinstance(named, str) else None
-    return DoorRefusal(
+    return AdmissionRefusal(
         caller.key_id, account, problem.status, problem.code, _loggable(problem.detail, MAX_DETAIL_BYTES), field
     )
 
@@ -60,11 +60,11 @@ def door_refusal(caller: Caller, error: RaftbookError) -> DoorRefusal:
 def with_refusals(
     caller: Caller, allowed: Sequence[Submission], errors: Mapping[int, RaftbookError]
 ) -> list[Submission]:
-    """Reassembles a stamped batch after `NodeDesk.sort_out`, with a refusal in place of each error."""
+    """Reassembles a stamped batch after `NodeExchangeService.sort_out`, with a refusal in place of each error."""
     if errors and not caller.may_submit:
         raise stamp_refused("a key without accounts and a join token can stamp only commands that they may submit")
     rest, count = iter(allowed), len(allowed) + len(errors)
-    return [door_refusal(caller, errors[place]) if place in errors else next(rest) for place in range(count)]
+    return [admission_refusal(caller, errors[place]) if place in errors else next(rest) for place in range(count)]
 
 
 def _loggable(text: str, max_bytes: int) -> str:
@@ -73,7 +73,7 @@ def _loggable(text: str, max_bytes: int) -> str:
     return raw.decode() if len(raw) <= max_bytes else raw[: max_bytes - 3].decode("utf-8", "ignore") + "…"
 
 
-def final_problem(refusal: DoorRefusal) -> ProblemError:
+def final_problem(refusal: AdmissionRefusal) -> ProblemError:
     """Returns the error to send on a WebSocket for a stamped command whose refusal is in the log, and so is final."""
     members: dict[str, object] = {} if refusal.field is None else {"field": refusal.field}
     return ProblemError(refusal.status, refusal.code, refusal.detail, members={**members, "is_final": True})

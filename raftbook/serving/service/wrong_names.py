@@ -6,10 +6,10 @@ from raftbook.errors import InvalidCommandError
 from raftbook.queries import State
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.report_warnings import KnownAccounts
-from raftbook.serving.service.stamping import door_refusal
+from raftbook.serving.service.stamping import admission_refusal
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.execution import Report
-from raftbook.vocabulary.stamp_bytes import REFUSED_AT_DOOR
+from raftbook.vocabulary.stamp_bytes import REFUSED_AT_ADMISSION
 
 
 def meant_by(state: State, account: str) -> tuple[str, str] | None:
@@ -35,5 +35,8 @@ def checked_cancel(state: State, caller: Caller, command: object, report: Report
     how = f'pass symbol="{name}"' if kind == "symbol" else "pass each of its instruments as symbol"
     detail = f"account: there is no account {command.account}, so nothing was canceled; for the {kind} {name}, {how}"
     refused = Report(report.origin, report.sequence, report.execution)
-    refused.skipped, refused.refusal = REFUSED_AT_DOOR, door_refusal(caller, InvalidCommandError(detail, "account"))
+    refused.skipped, refused.refusal = (
+        REFUSED_AT_ADMISSION,
+        admission_refusal(caller, InvalidCommandError(detail, "account")),
+    )
     return refused

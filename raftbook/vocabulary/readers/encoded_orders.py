@@ -34,7 +34,7 @@ from raftbook.vocabulary.commands import (
     field_counts,
 )
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word
-from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, TextCheck
 
 ORDER_COMMANDS: Final = (NewOrder, CancelOrder, ReplaceOrder)
@@ -70,7 +70,7 @@ class EncodedOrder:
         return raw if raw[at] != NULL else raw[:at] + default_not_after + raw[at + 1 :]
 
 
-Submission = Command | EncodedOrder | DoorRefusal
+Submission = Command | EncodedOrder | AdmissionRefusal
 """Everything that can be submitted to a node."""
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.client.transport.stay import Stay
+from raftbook.client.transport.stay import FailoverPolicy
 from tests.client.lives.participant import PARTS
 from tests.client.lives.storm import Storm
 from tests.client.lives.test_lives import kinds_of_violations
@@ -54,8 +54,8 @@ def test_after_an_outage_a_book_leaves_the_node_that_is_still_cut_off(last):
 
 @pytest.mark.parametrize("delay_s", [0.075, 0.6, 1.3], ids=["distant nodes", "slow link", "very slow link"])
 def test_a_subscriber_stays_if_all_nodes_are_equally_slow(monkeypatch, delay_s):
-    decide, verdicts = Stay.decide, []
-    monkeypatch.setattr(Stay, "decide", lambda *given: verdicts.append(decide(*given)) or verdicts[-1])
+    decide, verdicts = FailoverPolicy.decide, []
+    monkeypatch.setattr(FailoverPolicy, "decide", lambda *given: verdicts.append(decide(*given)) or verdicts[-1])
     one = storm(" ".join(f"slower:0:40:{node}:{delay_s}" for node in NODES), all=["book"], via=["book"])
     assert (asked(one, "all", "/v1/stream"), {*verdicts}) == ([], {None} if delay_s > 0.5 else set())
     assert len(asked(one, "all", "/readyz")) <= (0 if delay_s < 0.5 else 20)
@@ -133,5 +133,5 @@ def test_the_same_seed_gives_the_same_storm():
 
 @pytest.mark.long
 def test_a_storm_detects_a_subscriber_that_never_leaves(monkeypatch):
-    monkeypatch.setattr(Stay, "decide", lambda *_: None)
+    monkeypatch.setattr(FailoverPolicy, "decide", lambda *_: None)
     assert kinds_of_violations(Storm(1, plan_of("slower:0:20:feed:2"), "direct", {"all": ["book"]})) == {"stuck"}

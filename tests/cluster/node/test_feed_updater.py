@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from raftbook.cluster.node.feed_updater import FeedKeeper
+from raftbook.cluster.node.feed_updater import FeedUpdater
 from raftbook.formats.json import command_from_fields
 from raftbook.records.feed import MarketChannel
 from raftbook.state_machine import StateMachine
@@ -33,7 +33,7 @@ async def test_order_reports_are_delivered_before_market_data_listeners_are_noti
 
 async def test_the_feed_schedules_no_work_while_no_listener_is_interested():
     scheduled, interests = [], [False, False]
-    keeper = FeedKeeper(StateMachine, events_kept=10, run=scheduled.append)
+    keeper = FeedUpdater(StateMachine, events_kept=10, run=scheduled.append)
     for number in range(2):
         keeper.listen(lambda: None, lambda number=number: interests[number])
     for index, expected in ((1, 0), (2, 1)):
@@ -54,7 +54,7 @@ async def test_the_feed_includes_every_applied_entry_when_read():
 
 
 async def test_the_feed_advances_past_a_log_entry_that_has_no_results():
-    keeper = FeedKeeper(StateMachine, events_kept=10, run=lambda action: action())
+    keeper = FeedUpdater(StateMachine, events_kept=10, run=lambda action: action())
     keeper.applied(1)
     keeper.executed(EntryResult(2, 0))
     keeper.applied(2)
@@ -63,7 +63,7 @@ async def test_the_feed_advances_past_a_log_entry_that_has_no_results():
 
 async def test_the_feed_continues_from_an_installed_snapshot():
     states = [StateMachine()]
-    keeper = FeedKeeper(lambda: states[-1], events_kept=10, run=lambda action: action())
+    keeper = FeedUpdater(lambda: states[-1], events_kept=10, run=lambda action: action())
     states.append(await state_with_a_bid())
     keeper.restored()
     assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (5, 2)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.cluster.node import handover_signer as handover_keeper
+from raftbook.cluster.node import handover_signer
 from raftbook.vocabulary.commands import Tick
 from tests.support.memory_node import MemoryNode, make_config
 
@@ -13,11 +13,11 @@ def alerts_after_all_keys_are_lost(leader):
     nodes = leader.cluster_nodes.values()
     for node in nodes:
         node.lose_key()
-        node._handover_keeper._named_keys.clear()
+        node._handover_signer._named_keys.clear()
     leader.enter_keys()
     for node in nodes:
-        keeper = node._handover_keeper
-        keeper._awaited = {text: since - 2 * handover_keeper.AWAITED_S for text, since in keeper._awaited.items()}
+        keeper = node._handover_signer
+        keeper._awaited = {text: since - 2 * handover_signer.AWAITED_S for text, since in keeper._awaited.items()}
         keeper.review()
     return [alert for node in nodes for alert in node.jobs.failing() if "handover" in alert]
 

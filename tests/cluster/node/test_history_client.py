@@ -25,7 +25,7 @@ from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
-from raftbook.cluster.node.history_client import HistoryKeeper, _proofs
+from raftbook.cluster.node.history_client import HistoryClient, _proofs
 from raftbook.cluster.node.service import NodeService
 from raftbook.cluster.node.snapshots import log_may_grow
 from raftbook.cluster.offline import StoredNode
@@ -318,7 +318,7 @@ async def test_a_deleted_history_file_is_fully_rebuilt_even_if_the_log_replay_st
 
 
 async def test_a_history_sync_is_not_overdue_while_a_repair_reports_progress(tmp_path):
-    keeper, now = HistoryKeeper(Settings(str(tmp_path), False, 1 << 30, 0, 0), StateMachine, lambda: None, Jobs()), 0
+    keeper, now = HistoryClient(Settings(str(tmp_path), False, 1 << 30, 0, 0), StateMachine, lambda: None, Jobs()), 0
     keeper._loop = SimpleNamespace(time=lambda: now)
     for _ in range(5):
         keeper._hear(Progress())
@@ -440,7 +440,7 @@ async def test_a_foreign_history_file_is_detected_even_after_log_compaction(tmp_
 
 
 async def test_stopping_a_node_during_history_startup_leaves_no_process(tmp_path):
-    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
+    keeper = HistoryClient(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
     keeper.start(lambda _missing: None)
     await asyncio.sleep(0)
     await keeper.stop()
@@ -465,7 +465,7 @@ async def test_an_idle_node_prunes_expired_history_once_it_is_ready(tmp_path, mo
 
 @pytest.mark.parametrize("end", ["deadline", "cancel"])
 async def test_a_canceled_or_timed_out_query_is_withdrawn_from_the_history_process(tmp_path, monkeypatch, end):
-    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
+    keeper = HistoryClient(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
     said = []
     monkeypatch.setattr(keeper, "_write", said.append)
     asking = asyncio.create_task(keeper.ask(FILLS, Page, timeout_s=0 if end == "deadline" else 60))
@@ -480,7 +480,7 @@ async def test_a_canceled_or_timed_out_query_is_withdrawn_from_the_history_proce
 async def test_the_history_records_order_amendments_only_after_the_feature_level_upgrade(tmp_path):
     """So every node has the same items, however it has packed the entries."""
     node = MemoryNode(is_upgraded=False)
-    keeper = node.history = HistoryKeeper(
+    keeper = node.history = HistoryClient(
         Settings(str(tmp_path), False, 1 << 30, 0, 0), lambda: node.state, lambda: None, Jobs()
     )
     node.execute(command_from_fields("add_instrument", ACME), command_from_fields("new", sell("s1")))
@@ -535,7 +535,7 @@ async def test_a_crash_of_the_history_process_is_reported_with_its_cause(tmp_pat
     monkeypatch.setattr("raftbook.cluster.node.history_client._RESTART_S", 0.0)
     (tmp_path / "lock").mkdir()
     jobs = Jobs()
-    keeper = HistoryKeeper(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, jobs)
+    keeper = HistoryClient(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, jobs)
     keeper.start(lambda _missing: None)
     await until(lambda: keeper.fault)
     await keeper.stop()

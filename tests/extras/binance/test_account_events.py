@@ -306,7 +306,7 @@ async def test_a_client_that_reads_too_slowly_must_connect_again():
     service = MemoryNode(make_config(subscriber_backlog_bytes=4096))
     app, listener = with_binance(service), free_listener()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    figures = app.desk.delivery.figures
+    figures = app.exchange_service.delivery.figures
     async with serve(app, listener) as url, open_deaf_stream(url, PATH) as deaf:
         client = WsClient(deaf.connection, service, "alice")
         await client.say("userDataStream.subscribe.signature", **client.signed())

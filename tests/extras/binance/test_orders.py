@@ -261,8 +261,8 @@ async def test_exceeding_an_instrument_limit_gives_the_matching_filter_failure(a
 async def test_exceeding_an_account_limit_gives_the_matching_binance_error(alice, bob, node):
     await node.post("/v1/commands", json=[{"op": "set_account_limits", "max_open_orders": 2, "allowance": 2}])
     terms = {"symbol": "SPOT", "side": "SELL", "type": "LIMIT", "timeInForce": "GTC", "quantity": 4, "price": "10"}
-    tips = await bob.ask("POST", "order", **terms, icebergQty=1)
-    assert refused(tips) == (400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDERS")
+    peaks = await bob.ask("POST", "order", **terms, icebergQty=1)
+    assert refused(peaks) == (400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDERS")
     await bob.place("SELL", 3, "900", icebergQty=1)
     await bob.place("SELL", 1, "901")
     assert refused(await bob.ask("POST", "order", **terms)) == (400, -1013, "Filter failure: MAX_NUM_ORDERS")

@@ -13,7 +13,7 @@ import pytest
 from websockets.asyncio.client import connect
 from websockets.frames import Opcode
 
-from raftbook.extras.binance.api import binance_door
+from raftbook.extras.binance.api import binance_api
 from raftbook.extras.sandbox.market.rate_limits import USUAL_LIMITS
 from raftbook.extras.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.extras.sandbox.nodes.layer import Layer
@@ -41,7 +41,7 @@ def new_layer(*, is_enforced=True):
     with_binance(node)
     submissions = SimpleNamespace(play_money=list, refusals=[])
     service = SimpleNamespace(submissions=submissions, submit_own=lambda _: asyncio.sleep(0, result=True))
-    layer.open(NodeApp(node, new_binance_door=partial(binance_door, limits=limits)), service, limits, 0)
+    layer.open(NodeApp(node, new_binance_api=partial(binance_api, limits=limits)), service, limits, 0)
     return layer
 
 

@@ -371,7 +371,7 @@ async def test_tickers_come_each_second(node, url):
 
 
 async def test_a_disconnected_client_leaks_no_objects_or_subscriptions(gateway, url):
-    figures = gateway.desk.delivery.figures
+    figures = gateway.exchange_service.delivery.figures
     names = ["trade", "depth", "depth5", "bookTicker", "kline_1m", "ticker"]
     gc.collect()
     gc.disable()  # A node's garbage collector finds no cycles.
@@ -419,7 +419,7 @@ async def test_a_client_that_reads_too_slowly_is_disconnected():
         serve(gateway, listener) as url,
         open_deaf_stream(url, "/ws/spot@bookTicker") as deaf,
     ):
-        figures, number = gateway.desk.delivery.figures, 0
+        figures, number = gateway.exchange_service.delivery.figures, 0
         while not figures.dropped:
             number += 1
             await enter(market, order(f"a{number}", price="0.01", quantity="1", **AT))

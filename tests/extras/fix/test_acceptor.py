@@ -1,4 +1,4 @@
-"""The door on sockets, before a real node."""
+"""The interface on sockets, before a real node."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ async def test_an_answer_does_not_overtake_a_queued_update(monkeypatch):
         await client.ask("35=e|324=s|55=ACME|263=1")
         monkeypatch.setattr(delivery, "SLICE_WRITES", 0)
         venue.node.execute(SetStatus("ACME", TradingStatus.HALTED))
-        while not venue.app.desk.delivery._unwritten:  # noqa: ASYNC110
+        while not venue.app.exchange_service.delivery._unwritten:  # noqa: ASYNC110
             await asyncio.sleep(0)
         venue.node.execute(SetStatus("ACME", TradingStatus.TRADING))
         assert await client.ask("35=e|115=third|324=t|55=ACME|263=0") == [
@@ -298,7 +298,7 @@ async def test_slow_or_silent_clients_are_dropped_without_affecting_others():
         slow = await venue.log_on("slow")
         await slow.ask(*(BOOK.format(f"{number:250}", 0) for number in range(60)))
         slow.writer.transport.pause_reading()
-        while not venue.app.desk.delivery.figures.dropped:
+        while not venue.app.exchange_service.delivery.figures.dropped:
             venue.order(Side.BUY, 1, 1)
             await asyncio.sleep(0.01)
         assert len(await good.ask("35=B")) == 1

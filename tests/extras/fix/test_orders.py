@@ -226,7 +226,7 @@ def test_the_longest_possible_order_list_fits_in_a_log_command():
 
 
 @pytest.mark.parametrize("seed", seeds(40, quick=1))
-def test_the_engine_can_decode_every_request_that_the_fix_door_accepts(seed):
+def test_the_engine_can_decode_every_request_that_the_fix_interface_accepts(seed):
     """Otherwise the client would get no report."""
     draw, taken = random.Random(seed), 0
     numbers = ("0", "1", "-1", "2.5", "." + "1" * 18, "." + "1" * 19, str(MAX_INTEGER), str(MAX_INTEGER + 1))

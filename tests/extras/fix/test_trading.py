@@ -258,8 +258,8 @@ async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
             leader._exchange_reports()
 
         for node_id, end in (("n3", None), ("n3", restart), ("n2", fall_silent)):
-            async with Venue(node=nodes[node_id]) as door:
-                client = await log_on(door, more="|8013=Y", sender=f"a{leader.state.index}")
+            async with Venue(node=nodes[node_id]) as interface:
+                client = await log_on(interface, more="|8013=Y", sender=f"a{leader.state.index}")
                 await check(client, [BUY.format("a")], "35=A", "150=0")
                 leader._exchange_reports()
                 (order,) = leader.state.exchange.orders()

@@ -314,10 +314,12 @@ async def test_feeds_and_orders_of_a_restored_shard_end_with_an_error(streams):
 
 async def test_the_shard_resolves_an_ambiguous_number(streams):
     async with RaftbookClient(streams.url) as client, client.session() as session:
-        for name, door in (("by-stream", session), ("by-http", client)):
-            assert (await door.submit({"op": "new", **beta(name, quantity="1,500")}))["order"]["quantity"] == "1500"
+        for name, interface in (("by-stream", session), ("by-http", client)):
+            assert (await interface.submit({"op": "new", **beta(name, quantity="1,500")}))["order"][
+                "quantity"
+            ] == "1500"
             replace = {"op": "replace", "account": "alice", "client_order_id": name, "quantity": "2,500"}
-            assert (await door.submit(replace))["order"]["quantity"] == "2500"
+            assert (await interface.submit(replace))["order"]["quantity"] == "2500"
 
 
 async def test_an_order_list_can_be_canceled_without_waiting_for_its_report(streams):

@@ -22,8 +22,7 @@ from raftbook.extras.shards import shards
 from raftbook.extras.shards.gateway import ShardGateway
 from raftbook.extras.shards.map_file import GatewayFile
 from raftbook.extras.shards.shard_map import Shard, ShardMap
-from raftbook.serving.forwarding import channel as visit
-from raftbook.serving.forwarding import upstream
+from raftbook.serving.forwarding import channel, upstream
 from raftbook.serving.process.node_app import NodeApp
 from tests.extras.shards.conftest import add_instruments
 from tests.support.memory_node import MemoryNode, make_config
@@ -82,7 +81,7 @@ async def venue(monkeypatch):
         venue = Venue(MemoryNode(make_config(f"127.0.0.1:{link.listen_port}")), link)
         assert time.time_ns() - venue.node.log_time_now > 3600e9
         monkeypatch.setattr(authentication, "steady_ns", lambda: venue.now_ns)
-        for module in (visit, upstream, shards):
+        for module in (channel, upstream, shards):
             monkeypatch.setattr(module, "steady_ns", venue.note_arrival)
         node_app = NodeApp(venue.node)
         await opened.enter_async_context(serve(node_app, listener))

@@ -46,7 +46,7 @@ FALSE_ACCOUNTS = {
     "ran before an earlier command": lambda both: both.reverse(),
     "second ran without third": lambda both: both.insert(1, Traced("third", CancelAll("alice"))),
     "got the report of": lambda both: both[0].report.update(both[1].report),
-    "a door has refused it": lambda both: both[0].report.update(origin=None),
+    "an interface has refused it": lambda both: both[0].report.update(origin=None),
     "nothing was taken": lambda both: vars(both[0]).update(report=None, may_be_taken=False),
 }
 

@@ -19,7 +19,7 @@ from raftbook.records.history.money.sums import came_in_by_account, fees_in
 from raftbook.records.history.money.terms import MoneyTerms, TermsCache
 from raftbook.records.history.search.room import filling_of
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.gap_fill import Mending
+from raftbook.records.history.worker.gap_fill import GapFill
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, Side, fine_units
@@ -102,10 +102,10 @@ def test_daily_candles_and_totals_survive_pruning_during_a_history_copy(tmp_path
         for number in range(6):
             store.remove_oldest()
             with closing(Store(tmp_path / str(number), is_durable=False, terms=store.terms)) as copy:
-                mending = Mending(store, copy, Span(0, 0))
-                mending.step()
+                gap_fill = GapFill(store, copy, Span(0, 0))
+                gap_fill.step()
                 (store, copy)[number % 2].remove_oldest()
-                while not mending.step():
+                while not gap_fill.step():
                     pass
                 assert lasting(copy) == before
 

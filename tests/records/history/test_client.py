@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from raftbook.basics.jobs import Jobs
 from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
-from raftbook.cluster.node import history_client as history_keeper
+from raftbook.cluster.node import history_client
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
@@ -54,7 +54,7 @@ from tests.support.sample_orders import ACME, order, sell
 pytestmark = pytest.mark.wide
 
 
-class Keeper(history_keeper.HistoryKeeper):
+class Keeper(history_client.HistoryClient):
     """The keeper of a node in memory. The test is its process."""
 
     def __init__(self, story, node=None, *, keep_days=0):
@@ -144,8 +144,8 @@ class Keeper(history_keeper.HistoryKeeper):
 
 @pytest.fixture(autouse=True)
 def with_log(story, monkeypatch):
-    monkeypatch.setattr(history_keeper, "_log", story.log)
-    monkeypatch.setattr(history_keeper, "traceback_of", lambda error: f"traceback of {error}")
+    monkeypatch.setattr(history_client, "_log", story.log)
+    monkeypatch.setattr(history_client, "traceback_of", lambda error: f"traceback of {error}")
 
 
 async def test_entries_are_batched_and_resent_until_acknowledged(story):
@@ -163,7 +163,7 @@ async def test_a_batch_of_events_is_sent_immediately_at_the_size_threshold(story
     async with Keeper(story) as keeper:
         keeper.trade(2)
         await keeper.say(seconds=1)
-        monkeypatch.setattr(history_keeper, "_SEND_BYTES", 2 * len(keeper.sent[Told].events[-1]))
+        monkeypatch.setattr(history_client, "_SEND_BYTES", 2 * len(keeper.sent[Told].events[-1]))
         keeper.trade(3)
         await keeper.say(seconds=0.1)
         keeper.trade()
@@ -193,7 +193,7 @@ async def test_the_history_process_is_restarted_when_its_backlog_exceeds_the_lim
             await keeper.say(Kept(index))
         await keeper.say(Trouble(trouble))
         monkeypatch.setattr(
-            history_keeper, "_MOST_WAITING_BYTES", 2 * int(messages * len(frame(keeper.sent[Told])) / 2)
+            history_client, "_MOST_WAITING_BYTES", 2 * int(messages * len(frame(keeper.sent[Told])) / 2)
         )
         for _ in range(3 if trouble else 5):
             keeper.trade()
@@ -236,7 +236,7 @@ async def test_a_node_with_its_whole_log_verifies_the_file_without_sample_trades
 
 
 async def test_a_history_file_is_verified_against_recent_trades_and_transfers(story, monkeypatch):
-    monkeypatch.setattr(history_keeper, "_WITNESSES", 3)
+    monkeypatch.setattr(history_client, "_WITNESSES", 3)
     async with Keeper(story) as keeper:
         keeper.trade(3)
         for line in (
@@ -252,7 +252,7 @@ async def test_a_history_file_is_verified_against_recent_trades_and_transfers(st
 
 def test_bootstrap_commands_are_not_used_to_match_a_history_file_to_its_raft_log():
     founding = Exchange().execute_entry(1, Entry(1, (Run(CONFIGURATION_ORIGIN, 1, (Tick(),)),)))
-    assert not [*history_keeper._proofs([founding])]
+    assert not [*history_client._proofs([founding])]
 
 
 async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_its_timeout(story):
@@ -274,7 +274,7 @@ async def test_a_stalled_history_sync_is_reported_as_overdue(story, monkeypatch)
     def review(index):
         story.note(f"snapshot {index}: synced {keeper.has_synced(index)}, overdue {keeper.is_overdue}")
 
-    monkeypatch.setattr(history_keeper, "_SNAPSHOT_WAITS_S", 3)
+    monkeypatch.setattr(history_client, "_SNAPSHOT_WAITS_S", 3)
     keeper = Keeper(story)
     assert not keeper.is_overdue
     review(1)
@@ -306,7 +306,7 @@ async def test_history_failures_and_recoveries_are_reported_with_their_cause(sto
 
 
 async def test_a_node_sends_the_cluster_time_to_its_history_process(story, monkeypatch):
-    monkeypatch.setattr(history_keeper, "_TELL_TIME_S", 3)
+    monkeypatch.setattr(history_client, "_TELL_TIME_S", 3)
     async with Keeper(story, keep_days=1) as keeper:
         keeper.time = 7
         await keeper.say(Kept(3), seconds=5)

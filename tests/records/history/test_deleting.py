@@ -12,7 +12,7 @@ from raftbook.records.history.blocks import inflate
 from raftbook.records.history.conversion import ADDED_PAGES
 from raftbook.records.history.extent import NO_HISTORY_LIMIT, Extent, Span
 from raftbook.records.history.lookups import FindCandles, FindItems
-from raftbook.records.history.retained_totals import Remains
+from raftbook.records.history.retained_totals import RetainedTotals
 from raftbook.records.history.store import MOST_WRITE_AHEAD_BYTES
 from raftbook.records.history.worker.limits import CONVERSION_STEP_BYTES, Limits, Needs
 from raftbook.records.history.worker.messages import Settings
@@ -82,7 +82,7 @@ def test_a_peer_computes_fee_and_deposit_totals_up_to_any_log_index_that_it_hold
     packed = answered(store, FindItems(index, index, 0, True)).remains
     with closing(filled(tmp_path / "b", 2)) as heir:
         remove_up_to(heir, 2)
-        heir.inherit(msgspec.msgpack.decode(inflate(packed), type=Remains))
+        heir.inherit(msgspec.msgpack.decode(inflate(packed), type=RetainedTotals))
         assert heir.digest == b""
         heir.add_page(22, trades(index, 22))
         assert (heir.extent, lasting(heir)) == (Extent(22, index), WHOLE)
@@ -118,7 +118,7 @@ def test_totals_of_pruned_history_survive_a_rollback_only_if_the_same_log_is_rep
                 assert store.extent.removed_up_to == (12 if store.index >= 12 else cut_at)
         if differs_at:
             assert (store.extent.removed_up_to, fees_of(store)) == (cut_at, None)
-            assert [row[1] for row in store.read_remains().days] == ([4] if differs_at == 10 else [4, 8])
+            assert [row[1] for row in store.read_retained_totals().days] == ([4] if differs_at == 10 else [4, 8])
         else:
             remove_up_to(store, 16)
             assert lasting(store) == WHOLE

@@ -14,7 +14,7 @@ from raftbook.records.history.joints import Joints
 from raftbook.records.history.lookups import FindItems
 from raftbook.records.history.store import open_to_read, read_extent
 from raftbook.records.history.worker import joint_scan
-from raftbook.records.history.worker.gap_fill import Mending
+from raftbook.records.history.worker.gap_fill import GapFill
 from raftbook.records.history.worker.messages import Missing
 from tests.records.history.counted import (
     block,
@@ -227,34 +227,34 @@ class TestGapRepair:
         ids=["whole", "no node has it", "a hole", "a hole at the end"],
     )
     def test_a_partly_received_log_entry_still_counts_as_missing(self, stores, last_page, gaps, kept):
-        mending, copy = Mending(*stores, Span(12, 20)), stores[1]
-        assert not any(mending.step() for _ in range(4))
-        mending.supplied((14, trades(12, 15)))
-        assert mending.missing == Missing(14, 20, 1, is_urgent=False)
-        mending.supplied(last_page)
-        assert any(mending.step() for _ in range(4))
+        gap_fill, copy = GapFill(*stores, Span(12, 20)), stores[1]
+        assert not any(gap_fill.step() for _ in range(4))
+        gap_fill.supplied((14, trades(12, 15)))
+        assert gap_fill.missing == Missing(14, 20, 1, is_urgent=False)
+        gap_fill.supplied(last_page)
+        assert any(gap_fill.step() for _ in range(4))
         assert (copy.extent, trades_of(copy)) == (Extent(30, 0, ((0, 1), *gaps)), kept)
         assert (copy.marks(), copy.is_scanned) == ({10: b"ten", 30: digest_of(30)}, True)
         assert [*copy.read_proofs()] == [*stores[0].read_proofs()]
 
     def test_a_history_copy_is_obsolete_if_its_source_prunes_entries_not_yet_copied(self, stores):
-        mending = Mending(*stores, Span(0, 0))
-        mending.step()
-        assert [stores[0].remove_oldest() and mending.is_overtaken for _ in range(2)] == [False, True]
+        gap_fill = GapFill(*stores, Span(0, 0))
+        gap_fill.step()
+        assert [stores[0].remove_oldest() and gap_fill.is_overtaken for _ in range(2)] == [False, True]
 
     @pytest.mark.parametrize("trimmed", [0, 1], ids=["source", "copy"])
     @pytest.mark.parametrize("gap", [Span(0, 1), Span(0, 0)], ids=["filled", "copied"])
     def test_pruning_an_unfilled_gap_during_a_repair_marks_the_totals_as_incomplete(self, stores, trimmed, gap):
-        mending = Mending(*stores, gap)
-        if mending.missing:
-            mending.supplied((1, [trade(1)]))
-        mending.step()
+        gap_fill = GapFill(*stores, gap)
+        if gap_fill.missing:
+            gap_fill.supplied((1, [trade(1)]))
+        gap_fill.step()
         stores[trimmed].remove_oldest()
-        assert any(mending.step() for _ in range(4))
+        assert any(gap_fill.step() for _ in range(4))
         assert (stores[1].has_whole_remains, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
 
     def test_a_repair_takes_the_totals_from_a_peer_that_has_already_pruned_the_missing_range(self, stores):
         with closing(filled(":memory:", 30, removals=3)) as peer:
-            mending = Mending(*stores, Span(24, 24), peer.read_remains())
-        assert mending.step()
+            gap_fill = GapFill(*stores, Span(24, 24), peer.read_retained_totals())
+        assert gap_fill.step()
         assert (stores[1].extent, fees_of(stores[1]), days_of(stores[1])) == (Extent(30, 24), 30, [4] * 7 + [2])

@@ -11,7 +11,7 @@ from raftbook.records.history import salvage as salvage_module
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.salvage import Salvage
 from raftbook.records.history.store import open_to_read
-from raftbook.records.history.worker import quarantine as aside
+from raftbook.records.history.worker import quarantine
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.records.history.counted import (
     bad_block,
@@ -123,16 +123,16 @@ def test_undamaged_daily_candles_and_totals_survive_two_repairs(tmp_path, copy):
         salvaged(damaged(tmp_path / "a", "day", removals=2), first)
     change(tmp_path / "b", "UPDATE removed_days SET high = 11 WHERE last_index = 8")
     salvaged(tmp_path / "b", copy)
-    assert (fees_of(copy), [row[1] for row in copy.read_remains().days]) == (22, [12, 16])
+    assert (fees_of(copy), [row[1] for row in copy.read_retained_totals().days]) == (22, [12, 16])
 
 
 @pytest.mark.parametrize("removed", [0, 1])
 def test_damaged_totals_count_as_lost_only_if_history_was_pruned(tmp_path, copy, removed):
     with closing(filled(path := tmp_path / "a", 22)) as store:
         store.remove_before(time_of(1) + removed)
-        sums = store.read_remains().sums
+        sums = store.read_retained_totals().sums
     change(path, "INSERT INTO removed_sums VALUES ('x', 'y', 'z')")
-    assert (salvaged(path, copy)[0].has_lost_totals, copy.read_remains().sums) == (removed, sums)
+    assert (salvaged(path, copy)[0].has_lost_totals, copy.read_retained_totals().sums) == (removed, sums)
 
 
 def zero_root(path, name):
@@ -222,19 +222,19 @@ class TestKeepingDamagedFiles:
     ):
         monkeypatch.setattr("time.time_ns", lambda: 7)
         self.make(tmp_path, "h", "h-wal", "h-shm", "copy")
-        aside.replace_file(tmp_path / "h", tmp_path / "copy", Span(*lost))
+        quarantine.replace_file(tmp_path / "h", tmp_path / "copy", Span(*lost))
         name = f"damaged-7-{ending}.sqlite"
         assert self.files(tmp_path) == {"h": "copy", name: "h", f"{name}-wal": "h-wal"}
 
     def test_a_crash_before_the_swap_leaves_the_damaged_file_in_place(self, tmp_path):
         self.make(tmp_path, "h", "repaired-damaged-1-2-3.sqlite", "copy", "copy-wal", "copy-shm")
-        aside.delete(tmp_path / "copy")
-        aside.finish_replacing(tmp_path / "h")
+        quarantine.delete(tmp_path / "copy")
+        quarantine.finish_replacing(tmp_path / "h")
         assert self.files(tmp_path) == {"h": "h"}
 
     def test_a_damaged_file_is_left_for_the_operator_if_its_replacement_data_may_differ(self, tmp_path):
         self.make(tmp_path, *(f"damaged-{one}.sqlite" for one in ("1-0-5", "2-0-6", "3-8-20", "4-9-20", "5-unknown")))
-        aside.leave_to_operator(tmp_path, Span(5, 9))
+        quarantine.leave_to_operator(tmp_path, Span(5, 9))
         names = "1-0-5", "2-unknown", "3-unknown", "4-9-20", "5-unknown"
         assert sorted(self.files(tmp_path)) == [f"damaged-{one}.sqlite" for one in names]
 
@@ -246,8 +246,8 @@ class TestKeepingDamagedFiles:
         with closing(filled(tmp_path / "a", 22, removals=1, **GAP)) as store:
             store._connection.execute("UPDATE removed SET is_whole = ?", (has_totals,))
             with closing(store.connect()):
-                assert len(aside.delete_restored(tmp_path, store)) == 7
-            kept = aside.delete_restored(tmp_path, store)
+                assert len(quarantine.delete_restored(tmp_path, store)) == 7
+            kept = quarantine.delete_restored(tmp_path, store)
         assert (
             kept
             == sorted(tmp_path.glob("damaged-*"))[:-1]
@@ -266,15 +266,15 @@ class TestKeepingDamagedFiles:
         ],
     )
     def test_a_write_ahead_file_that_lacks_acknowledged_entries_is_saved_aside_once(self, tmp_path, relied, harm, kept):
-        aside.rely_on_write_ahead(path := damaged(tmp_path / "a"), relied)
+        quarantine.rely_on_write_ahead(path := damaged(tmp_path / "a"), relied)
         self.make(tmp_path, "a-wal")
         if harm == "overwritten":
             path.write_bytes(b"?" + path.read_bytes()[1:])
         elif harm:
             (tmp_path / harm).unlink()
-        aside.keep_write_ahead(path)
+        quarantine.keep_write_ahead(path)
         (tmp_path / "a-wal").write_text("newer")
         if not harm:
-            aside.keep_write_ahead(path)
+            quarantine.keep_write_ahead(path)
         found = {one.name.split("-", 2)[2]: one.read_text() for one in tmp_path.glob("damaged-*")}
         assert found == ({f"{kept}.wal": "a-wal"} if kept else {})

@@ -1,4 +1,4 @@
-"""The door /v1 of a node in memory, and its clients."""
+"""The interface /v1 of a node in memory, and its clients."""
 
 from __future__ import annotations
 

@@ -126,13 +126,13 @@ async def test_contract_changes_are_sent_only_to_the_affected_accounts():
 
 
 async def test_binary_orders_can_have_zero_or_negative_prices_only_in_a_contract():
-    async with binary(ALICE) as door:
-        await enter(door.venue, *OPENING)
-        await door.send(encode_command(parse_command(TRADING[0])))
-        (answer,) = AnswerReader().read(await door.stream.connection.recv())
+    async with binary(ALICE) as interface:
+        await enter(interface.venue, *OPENING)
+        await interface.send(encode_command(parse_command(TRADING[0])))
+        (answer,) = AnswerReader().read(await interface.stream.connection.recv())
         order = answer["report"]["order"]
         assert (order["price"], order["notional"], order["average_price"]) == ("-2.00", "-6.00", "-2.00")
         for line in ("alice buy 1 ACME @ 0 id=x", "alice oco ACME id=y [sell 1 @ 1, sell 1 stop=-1]"):
-            kind, _, problem = await door.ask(encode_command(parse_command(line)))
+            kind, _, problem = await interface.ask(encode_command(parse_command(line)))
             assert (kind, problem["code"]) == (ERROR, "malformed")
             assert "must be above zero" in problem["detail"]

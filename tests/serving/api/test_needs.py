@@ -30,8 +30,8 @@ pytestmark = pytest.mark.quick
 THREE = ("127.0.0.1:8101", "127.0.0.1:8102", "127.0.0.1:8103")
 
 
-def with_doors(leader: MemoryNode) -> MemoryNode:
-    """A node answers its peers when it has its doors."""
+def with_interfaces(leader: MemoryNode) -> MemoryNode:
+    """A node answers its peers when it has its interfaces."""
     for node in leader.cluster_nodes.values():
         NodeApp(node)
     return leader
@@ -39,7 +39,7 @@ def with_doors(leader: MemoryNode) -> MemoryNode:
 
 @pytest.fixture
 async def service() -> MemoryNode:
-    return with_doors(MemoryNode(make_config(*THREE)))
+    return with_interfaces(MemoryNode(make_config(*THREE)))
 
 
 async def needs(http) -> list[tuple[str, str | None]]:
@@ -142,7 +142,7 @@ async def test_a_gap_in_the_history_is_listed_as_a_problem():
 @pytest.mark.parametrize("warns", [True, False])
 async def test_a_nearly_full_history_is_listed_as_a_problem_unless_the_warning_is_disabled(warns):
     history = HistoryConfig(max_bytes=100_000, warn_when_filling=warns)  # The empty tables take more.
-    async with open_market(with_doors(MemoryNode(replace(make_config(*THREE), history=history)))) as http:
+    async with open_market(with_interfaces(MemoryNode(replace(make_config(*THREE), history=history)))) as http:
         assert await needs(http) == [("history_filling", node) for node in ("n1", "n2", "n3") if warns]
 
 

@@ -23,7 +23,7 @@ from tests.support.server import serve, with_binance
 from tests.support.stream_client import open_stream
 
 
-async def test_every_door_refuses_session_commands(service, http):
+async def test_every_interface_refuses_session_commands(service, http):
     taken = service.taken
     reports = (await http.post("/v1/commands", json=AS_JSON)).json()
     assert [(report["origin"], report["field"]) for report in reports] == [(None, "op")] * len(AS_JSON)

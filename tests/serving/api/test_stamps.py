@@ -1,4 +1,4 @@
-"""A stamped command can be sent again through any door and any node. It runs once, and each copy gets its report."""
+"""A stamped command can be sent again through any interface and node. It runs once, and each copy gets its report."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from raftbook.serving.api.stream.requests import read_plain_command
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.service.batcher import PART
 from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_SENDERS, MAX_SENDERS_OF_CALLER, door_refusal
+from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_SENDERS, MAX_SENDERS_OF_CALLER, admission_refusal
 from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES
 from raftbook.vocabulary.commands import RaiseLevel, Tick
 from raftbook.vocabulary.records import KeyRecord
@@ -41,7 +41,7 @@ from tests.support.server import serve
 from tests.support.stream_client import open_stream
 
 STREAMS = ("json", "cbor", "binary")
-in_each_door = pytest.mark.parametrize("door", ["http", *STREAMS])
+in_each_interface = pytest.mark.parametrize("interface", ["http", *STREAMS])
 FORBIDDEN = {"op": "new", **sell()}
 INVALID = {"op": "new", **order(price="cheap")}
 
@@ -63,46 +63,46 @@ def open_orders(venue) -> list[str]:
 
 
 @asynccontextmanager
-async def sending(venue, door, key=ALICE):
+async def sending(venue, interface, key=ALICE):
     """Yields a function that sends one command, and returns its report or its problem."""
     reader = AnswerReader()
 
     async def send(command, stamp):
-        if door == "http":
+        if interface == "http":
             response = await post(http, [command], stamp)
             return response.json()[0] if response.is_success else response.json()
-        if door == "binary":
+        if interface == "binary":
             (message,) = messages_of([encode_request(1, None, order_bytes(command) or b"?", stamp)])
             await stream.connection.send(message)
             (answer,) = reader.read(await stream.connection.recv())
         else:
-            answer = await stream.ask(**command, encoding=door, stamp=stamp and stamp.text())
+            answer = await stream.ask(**command, encoding=interface, stamp=stamp and stamp.text())
         return answer.get("report") or answer["error"]
 
     async with AsyncExitStack() as stack:
-        if door == "http":
+        if interface == "http":
             http = await stack.enter_async_context(venue.client(key))
         else:
             url = await stack.enter_async_context(serve(venue.app))
             headers = headers_for(key, venue.node, httpx2.Request("GET", "http://localhost/v1/stream"))
-            offered = [SUBPROTOCOL] if door == "binary" else None
+            offered = [SUBPROTOCOL] if interface == "binary" else None
             stream = await stack.enter_async_context(open_stream(url, additional_headers=headers, subprotocols=offered))
         yield send
 
 
-@in_each_door
+@in_each_interface
 @pytest.mark.usefixtures("bobs_order")
-async def test_a_resent_stamp_gets_the_first_report_even_if_the_copy_is_invalid(venue, alice, door):
+async def test_a_resent_stamp_gets_the_first_report_even_if_the_copy_is_invalid(venue, alice, interface):
     (first,) = (await post(alice, [new()], stamp())).json()
     assert first["order"]["status"] == "filled"
-    async with sending(venue, door) as send:
+    async with sending(venue, interface) as send:
         assert [await send(copy, stamp()) for copy in (new(), INVALID, FORBIDDEN)] == [first] * 3
         assert (await send(new(), stamp(2)))["duplicate"]
 
 
-@in_each_door
-async def test_a_stamped_command_is_skipped_if_it_is_out_of_order_or_expired(venue, door):
-    async with sending(venue, door) as send:
+@in_each_interface
+async def test_a_stamped_command_is_skipped_if_it_is_out_of_order_or_expired(venue, interface):
+    async with sending(venue, interface) as send:
         assert await send(new("a2"), stamp(2, 1)) == {
             "status": "skipped",
             "reason": "too_early",
@@ -120,11 +120,11 @@ async def test_a_stamped_command_is_skipped_if_it_is_out_of_order_or_expired(ven
     assert open_orders(venue) == ["a1", "a2", "a4"]
 
 
-@in_each_door
+@in_each_interface
 @pytest.mark.parametrize("command", [INVALID, FORBIDDEN], ids=["invalid", "forbidden"])
-async def test_a_refused_command_uses_up_its_stamp_and_every_resend_gets_the_same_refusal(venue, door, command):
-    async with sending(venue, door) as send:
-        expected = await send(command, None) | ({} if door == "http" else {"is_final": True})
+async def test_a_refused_command_uses_up_its_stamp_and_every_resend_gets_the_same_refusal(venue, interface, command):
+    async with sending(venue, interface) as send:
+        expected = await send(command, None) | ({} if interface == "http" else {"is_final": True})
         assert (await send(command, stamp(2, 1)))["reason"] == "too_early"
         assert [await send(copy, stamp()) for copy in (command, command, new())] == [expected] * 3
         await send(new("a2"), stamp(2, 1))
@@ -142,19 +142,19 @@ async def test_an_unknown_operation_or_trade_consumes_the_stamp(venue, command, 
         assert (await send(new(), stamp(2, 1)))["status"] == "accepted"
 
 
-@in_each_door
-async def test_a_busy_refusal_does_not_consume_the_stamp(venue, door):
-    async with sending(venue, door) as send:
+@in_each_interface
+async def test_a_busy_refusal_does_not_consume_the_stamp(venue, interface):
+    async with sending(venue, interface) as send:
         venue.service.busy_answers = 1
         problem = await send(INVALID, stamp())
         assert (problem["code"], "is_final" in problem) == ("busy", False)
         assert (await send(new(), stamp()))["status"] == "accepted"
 
 
-@in_each_door
-async def test_a_stamped_command_from_a_read_only_key_is_not_written_to_the_log(venue, door):
+@in_each_interface
+async def test_a_stamped_command_from_a_read_only_key_is_not_written_to_the_log(venue, interface):
     taken = venue.service.taken
-    async with sending(venue, door, ALICES_READER) as send:
+    async with sending(venue, interface, ALICES_READER) as send:
         for command in (new(), INVALID):
             assert "is_final" not in await send(command, stamp())
     assert venue.service.taken == taken
@@ -163,7 +163,7 @@ async def test_a_stamped_command_from_a_read_only_key_is_not_written_to_the_log(
 def test_a_logged_refusal_fits_within_the_maximum_command_size():
     caller = Caller(Rules(), "")
     caller.sign_in(KeyRecord("k" * 64, "name", Role.TRADE, ("a" * 64,), "", 0))
-    refusal = door_refusal(caller, InvalidCommandError("\ud800" + "€" * 5_000, "€" * 5_000))
+    refusal = admission_refusal(caller, InvalidCommandError("\ud800" + "€" * 5_000, "€" * 5_000))
     assert STAMP_BYTES + len(encode_refusal(refusal)) <= MAX_COMMAND_BYTES
 
 
@@ -231,11 +231,11 @@ async def test_two_keys_can_use_the_same_sender_id_independently(alice, bob):
     assert (await post(bob, [FORBIDDEN], stamp())).json()[0]["order"]["account"] == "bob"
 
 
-@in_each_door
-async def test_stamps_need_level_8_and_an_expiry_in_the_near_future(door):
+@in_each_interface
+async def test_stamps_need_level_8_and_an_expiry_in_the_near_future(interface):
     venue = await venue_of(config_with_keys(), is_upgraded=False)
     venue.service.execute(RaiseLevel(7))
-    async with sending(venue, door) as send, venue.client(None) as anybody:
+    async with sending(venue, interface) as send, venue.client(None) as anybody:
         assert "Raftbook-Stamps" not in (await anybody.get("/readyz")).headers
         assert (await send(new(), stamp()))["code"] == "stamp_refused"
         venue.service.execute(RaiseLevel(8))
@@ -287,7 +287,7 @@ async def test_the_sender_limit_of_a_key_counts_long_lived_senders_until_they_ex
 async def test_a_full_sender_table_refuses_only_new_senders(venue, alice):
     await post(alice, [new()], stamp())
     venue.service.state.exchange.senders.rows.update(dict.fromkeys(range(MAX_SENDERS), SenderRow(0, 1, MAX_NUMBER)))
-    venue.transport = httpx2.ASGITransport(NodeApp(venue.service))  # This desk has seen no sender.
+    venue.transport = httpx2.ASGITransport(NodeApp(venue.service))  # This service has seen no sender.
     async with sending(venue, "http") as send:
         assert (await send(new("a2"), stamp(sender=1)))["code"] == "stamp_refused"
         assert (await send(new("a2"), stamp(2)))["status"] == "accepted"

@@ -66,7 +66,7 @@ class Work(NamedTuple):
 
 def reads_of(app) -> list[tuple[str, str]]:
     """The path and the query of each. Pages are short, so that both venues fill them."""
-    declared = [route.declared for route in app.doors[-1].routes if isinstance(route, EndpointRoute)]
+    declared = [route.declared for route in app.interfaces[-1].routes if isinstance(route, EndpointRoute)]
     names = {one.path.replace(":path", ""): {it.name for it in one.query} for one in declared if one.method == "GET"}
     names |= {one.path: {*one.parameters} for one in REQUESTS if one.method == "GET"}
     reads = [(path, "") for path in UNKNOWN]

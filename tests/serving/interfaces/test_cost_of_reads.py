@@ -199,7 +199,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
     service = await market(size)
     service.history.store  # noqa: B018 (it is written now, and not for the first read)
     app = with_binance(service)
-    routes = app.doors[-1].routes
+    routes = app.interfaces[-1].routes
     paths = [route.path for route in routes if isinstance(route, EndpointRoute) and route.declared.method == "GET"]
     paths += [request.path for request in REQUESTS if request.method == "GET"]
     assert set(QUERIES) <= set(paths)

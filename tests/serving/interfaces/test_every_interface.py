@@ -1,4 +1,4 @@
-"""The rules of the desk hold at every door. A new door adds its class to traders.py, and its feed to SUBSCRIBERS."""
+"""The same rules hold at every interface. A new one adds its class to traders.py, and its feed to SUBSCRIBERS."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from raftbook.vocabulary.commands import RevokeKey
 from tests.extras.binance.ws_client import WsClient
 from tests.serving.interfaces.traders import (
     ACCEPTED,
-    DOORS,
+    INTERFACES,
     NOT_ALLOWED,
     NOT_TAKEN,
     ORDER,
     REFUSED,
     TOO_OFTEN,
     UNKNOWN,
-    V1_DOORS,
+    V1_INTERFACES,
 )
 from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ALICE, ALICES_READER, KEYS, config_with_keys
@@ -47,7 +47,7 @@ async def node_with(config, *commands):
     return service
 
 
-async def buy_behind_the_doors(service, numbers) -> None:
+async def buy_behind_the_interfaces(service, numbers) -> None:
     await service.submissions.submit(
         [command(op="new", **ORDER, client_order_id=f"a{number}") for number in numbers], wait_s=1
     )
@@ -60,55 +60,55 @@ def orders_of(service) -> int:
 # --- Orders -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.fixture(params=DOORS, ids=lambda door: door.__name__)
+@pytest.fixture(params=INTERFACES, ids=lambda interface: interface.__name__)
 def enter(request):
-    """Opens a node that requires keys, and a connection to it at one of its doors."""
+    """Opens a node that requires keys, and a connection to it at one of its interfaces."""
 
     @asynccontextmanager
     async def enter(key=ALICE, wait_s=30.0, **limits):
         service = await node_with(config_with_keys(**limits), *KEYS)
-        async with request.param.serve(service) as where, request.param.open(where, service, key, wait_s) as door:
-            yield service, door
+        async with request.param.serve(service) as where, request.param.open(where, service, key, wait_s) as interface:
+            yield service, interface
 
     return enter
 
 
 async def test_a_single_node_low_on_disk_space_accepts_only_cancels_until_space_is_freed(enter):
-    async with enter() as (service, door):
-        assert await door.buy() == ACCEPTED
+    async with enter() as (service, interface):
+        assert await interface.buy() == ACCEPTED
         service.fill_disk(free_bytes=300 << 20)
-        assert (await door.buy(), orders_of(service)) == (REFUSED, 1)
-        assert await door.cancel_all() == 1
+        assert (await interface.buy(), orders_of(service)) == (REFUSED, 1)
+        assert await interface.cancel_all() == 1
         service.fill_disk(free_bytes=450 << 20)
-        assert await door.buy() == ACCEPTED
+        assert await interface.buy() == ACCEPTED
 
 
 async def test_an_order_is_entered_once_and_a_rejection_is_reported(enter):
-    async with enter() as (service, door):
-        assert (await door.buy(), orders_of(service)) == (ACCEPTED, 1)
+    async with enter() as (service, interface):
+        assert (await interface.buy(), orders_of(service)) == (ACCEPTED, 1)
         await service.submissions.submit(
             [command(op="set_account_status", account="alice", status="blocked")], wait_s=1
         )
-        assert (await door.buy(), orders_of(service)) == (REFUSED, 0)
+        assert (await interface.buy(), orders_of(service)) == (REFUSED, 0)
 
 
 async def test_a_revoked_key_cannot_place_orders(enter):
-    async with enter() as (service, door):
+    async with enter() as (service, interface):
         await service.submissions.submit([RevokeKey(ALICE.key_id)], wait_s=1)
-        assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
+        assert (await interface.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
 
 
 @asynccontextmanager
-async def waiting_order(service, door):
+async def waiting_order(service, interface):
     """Yields the task of an order that waits for the node inside the context.
 
     It waits for the node to join. A FIX client cannot log on before that, so its order waits for room in the intake.
     """
-    if door.WAITS_FOR_ROOM:
+    if interface.WAITS_FOR_ROOM:
         service.busy_answers = ALWAYS
     else:
         service.joined.clear()
-    buying = asyncio.create_task(door.buy())
+    buying = asyncio.create_task(interface.buy())
     await until(lambda: service.is_awaited or 0 < service.busy_answers < ALWAYS)
     assert orders_of(service) == 0
     yield buying
@@ -117,80 +117,80 @@ async def waiting_order(service, door):
 
 
 async def test_a_waiting_order_is_not_entered_if_its_key_is_revoked_meanwhile(enter):
-    async with enter() as (service, door):
-        async with waiting_order(service, door) as buying:
+    async with enter() as (service, interface):
+        async with waiting_order(service, interface) as buying:
             service.execute(RevokeKey(ALICE.key_id))
         # A Logout would wait behind the order, so FIX only closes the connection.
-        assert (await buying, orders_of(service)) == (NOT_TAKEN if door.WAITS_FOR_ROOM else NOT_ALLOWED, 0)
+        assert (await buying, orders_of(service)) == (NOT_TAKEN if interface.WAITS_FOR_ROOM else NOT_ALLOWED, 0)
 
 
 async def test_a_waiting_order_is_entered_once_the_node_is_ready(enter):
-    async with enter() as (service, door):
-        async with waiting_order(service, door) as buying:
+    async with enter() as (service, interface):
+        async with waiting_order(service, interface) as buying:
             assert not buying.done()
         assert (await buying, orders_of(service)) == (ACCEPTED, 1)
 
 
 async def test_a_read_only_key_cannot_place_orders(enter):
-    async with enter(ALICES_READER) as (service, door):
-        assert (await door.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
+    async with enter(ALICES_READER) as (service, interface):
+        assert (await interface.buy(), orders_of(service)) == (NOT_ALLOWED, 0)
 
 
 async def test_a_draining_node_refuses_orders(enter):
-    async with enter() as (service, door):
+    async with enter() as (service, interface):
         service.draining = True
-        assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
+        assert (await interface.buy(), orders_of(service)) == (NOT_TAKEN, 0)
 
 
 async def test_a_lagging_node_refuses_orders(enter, monkeypatch):
-    async with enter() as (service, door):
+    async with enter() as (service, interface):
         service.is_behind = True
         monkeypatch.setattr(MemoryNode, "ready", False)
-        await door.come_again()
-        assert (await door.buy(), orders_of(service)) == (NOT_TAKEN, 0)
+        await interface.come_again()
+        assert (await interface.buy(), orders_of(service)) == (NOT_TAKEN, 0)
 
 
 async def test_an_order_sent_while_the_intake_queue_is_full_succeeds_on_retry(enter):
-    async with enter() as (service, door):
+    async with enter() as (service, interface):
         service.busy_answers = 1
-        if not door.WAITS_FOR_ROOM:
-            assert await door.buy() == TOO_OFTEN
-        assert (await door.buy(), orders_of(service), service.busy_answers) == (ACCEPTED, 1, 0)
+        if not interface.WAITS_FOR_ROOM:
+            assert await interface.buy() == TOO_OFTEN
+        assert (await interface.buy(), orders_of(service), service.busy_answers) == (ACCEPTED, 1, 0)
 
 
 async def test_an_order_over_the_keys_rate_limit_is_refused_or_delayed(enter):
-    async with enter(key_requests_per_s=3) as (service, door):
+    async with enter(key_requests_per_s=3) as (service, interface):
         service.wait(1)  # A Logon is a request too.
-        assert [await door.buy() for _ in range(3)] == [ACCEPTED] * 3
-        fourth = asyncio.create_task(door.buy())
-        await asyncio.wait([fourth], timeout=0.2 if door.WAITS_FOR_ROOM else None)
+        assert [await interface.buy() for _ in range(3)] == [ACCEPTED] * 3
+        fourth = asyncio.create_task(interface.buy())
+        await asyncio.wait([fourth], timeout=0.2 if interface.WAITS_FOR_ROOM else None)
         assert orders_of(service) == 3
         service.wait(1)
-        assert await fourth == (ACCEPTED if door.WAITS_FOR_ROOM else TOO_OFTEN)
+        assert await fourth == (ACCEPTED if interface.WAITS_FOR_ROOM else TOO_OFTEN)
 
 
 async def test_a_timed_out_order_has_an_unknown_outcome_and_may_still_be_executed(enter):
-    async with enter(wait_s=0.01) as (service, door):
+    async with enter(wait_s=0.01) as (service, interface):
         service.stall()
-        assert (await door.buy(), orders_of(service)) == (UNKNOWN, 0)
+        assert (await interface.buy(), orders_of(service)) == (UNKNOWN, 0)
         service.resume()
         assert orders_of(service) == 1
 
 
 @pytest.mark.sweep
 async def test_a_large_mass_cancel_is_one_command_and_its_answer_has_every_order(enter):
-    async with enter() as (service, door):
+    async with enter() as (service, interface):
         service.execute(command(op="deposit", account="alice", asset="USD", amount="1000000", reference="more"))
-        await buy_behind_the_doors(service, range(1_100))
+        await buy_behind_the_interfaces(service, range(1_100))
         sequence = service.taken
-        assert (await door.cancel_all(), orders_of(service)) == (1_100, 0)
+        assert (await interface.cancel_all(), orders_of(service)) == (1_100, 0)
         assert service.taken < sequence + 10
 
 
 # --- Lists ------------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("kind", V1_DOORS, ids=lambda door: door.__name__)
+@pytest.mark.parametrize("kind", V1_INTERFACES, ids=lambda interface: interface.__name__)
 async def test_order_lists_are_subject_to_role_account_and_rate_checks_and_hide_the_counterparty(kind):
     pair = [
         {"side": "sell", "quantity": "5", "price": "100"},
@@ -200,13 +200,13 @@ async def test_order_lists_are_subject_to_role_account_and_rate_checks_and_hide_
     service = await node_with(config_with_keys(key_requests_per_s=10), *KEYS, bobs)
     alices = bracket(symbol="SPOT")
     async with serve(with_binance(service)) as url:
-        async with kind.open(url, service, ALICES_READER, 30) as door:
-            assert (await door.link(alices))["code"] == "forbidden"
-        async with kind.open(url, service, ALICE, 30) as door:
-            assert (await door.link({**alices, "account": "bob"}))["code"] == "forbidden"
-            first, copy = await door.link(alices), await door.link(alices)
-            refused = await door.link({**alices, "client_list_id": "l2", "symbol": "NONE"})
-            assert await door.buy() == TOO_OFTEN  # Four requests, which count for ten.
+        async with kind.open(url, service, ALICES_READER, 30) as interface:
+            assert (await interface.link(alices))["code"] == "forbidden"
+        async with kind.open(url, service, ALICE, 30) as interface:
+            assert (await interface.link({**alices, "account": "bob"}))["code"] == "forbidden"
+            first, copy = await interface.link(alices), await interface.link(alices)
+            refused = await interface.link({**alices, "client_list_id": "l2", "symbol": "NONE"})
+            assert await interface.buy() == TOO_OFTEN  # Four requests, which count for ten.
 
     assert [order["status"] for order in first["orders"]] == ["filled", "open", "untriggered"]
     kinds = [event["event"] for event in first["events"]]
@@ -243,7 +243,7 @@ async def over_websocket(path, service):
             return (await deaf.closing())[1:]
 
         await deaf.connection.send(json.dumps(FEEDS[path](service)))
-        yield app.desk.delivery.figures, ending
+        yield app.exchange_service.delivery.figures, ending
 
 
 @asynccontextmanager
@@ -261,33 +261,33 @@ async def over_fix(service):
             return None, connection.session.end_reason
 
         client.writer.transport.pause_reading()
-        yield venue.app.desk.delivery.figures, ending
+        yield venue.app.exchange_service.delivery.figures, ending
 
 
 SUBSCRIBERS = {**{path: partial(over_websocket, path) for path in FEEDS}, "FIX": over_fix}
 
 
-@pytest.mark.parametrize("door", SUBSCRIBERS)
-async def test_a_slow_subscriber_is_disconnected_and_unsubscribed(door):
+@pytest.mark.parametrize("interface", SUBSCRIBERS)
+async def test_a_slow_subscriber_is_disconnected_and_unsubscribed(interface):
     rich = command(op="deposit", account="alice", asset="USD", amount="1000000", reference="w2")
     service = await node_with(make_config(subscriber_backlog_bytes=4096), rich)
-    async with SUBSCRIBERS[door](service) as (figures, ending):
+    async with SUBSCRIBERS[interface](service) as (figures, ending):
         await until(lambda: figures.subscriptions)
         while not figures.dropped:
-            await buy_behind_the_doors(service, [orders_of(service)])
+            await buy_behind_the_interfaces(service, [orders_of(service)])
             await asyncio.sleep(0)
         code, reason = await ending()
-    assert (code, figures.dropped, figures.subscriptions) == (None if door == "FIX" else 4008, 1, 0)
+    assert (code, figures.dropped, figures.subscriptions) == (None if interface == "FIX" else 4008, 1, 0)
     assert "reading too slowly" in reason
 
 
-@pytest.mark.parametrize("door", SUBSCRIBERS)
-async def test_a_node_cut_off_from_the_majority_disconnects_its_subscribers(door, monkeypatch):
+@pytest.mark.parametrize("interface", SUBSCRIBERS)
+async def test_a_node_cut_off_from_the_majority_disconnects_its_subscribers(interface, monkeypatch):
     for name in ("REVIEW_S", "SPREAD_S"):
         monkeypatch.setattr(f"raftbook.serving.service.feeds.staleness.{name}", 0.001)
     service = await node_with(make_config())
-    async with SUBSCRIBERS[door](service) as (figures, ending):
+    async with SUBSCRIBERS[interface](service) as (figures, ending):
         await until(lambda: figures.subscriptions)
         service.stale_since = 1
         code, reason = await ending()
-    assert (code, "majority" in reason) == (None if door == "FIX" else 4009, True)
+    assert (code, "majority" in reason) == (None if interface == "FIX" else 4009, True)

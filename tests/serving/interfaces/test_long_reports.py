@@ -12,7 +12,7 @@ from raftbook.vocabulary.types import WorkLimits
 from tests.engine.script_commands import parse_command
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader, done
-from tests.serving.interfaces.traders import V1_DOORS
+from tests.serving.interfaces.traders import V1_INTERFACES
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, config_with_keys, venue_of
 from tests.support.long_reports import KEPT, ORDERS, followed, sell_many, shorten_reports
 from tests.support.memory_node import MemoryNode
@@ -42,10 +42,10 @@ def test_reports_that_were_complete_at_level_5_are_never_shortened():
     assert max(3 * 10_000 + 1, 2 * 5 * limits.matches + limits.command_events) < MOST_EVENTS
 
 
-@pytest.mark.parametrize("kind", V1_DOORS, ids=lambda door: door.__name__)
+@pytest.mark.parametrize("kind", V1_INTERFACES, ids=lambda interface: interface.__name__)
 async def test_a_report_with_too_many_trades_keeps_its_last_event_and_links_to_them(venue, kind):
-    async with serve(venue.app) as url, kind.open(url, venue.service, ALICE, 30) as door:
-        report = await door.place(SWEEP)
+    async with serve(venue.app) as url, kind.open(url, venue.service, ALICE, 30) as interface:
+        report = await interface.place(SWEEP)
     assert kinds(report) == ["order_accepted", *["trade"] * (KEPT - 1), "order_canceled"]
     assert (report["order"]["status"], report["order"]["filled_quantity"]) == ("canceled", str(ORDERS))
 

@@ -1,4 +1,4 @@
-"""The same few actions at each door. An outcome has raftbook's own words, whatever the door calls it."""
+"""The same few actions at each interface. An outcome has raftbook's own words, whatever the interface calls it."""
 
 from __future__ import annotations
 
@@ -58,22 +58,22 @@ def _canceled(report: dict) -> int:
 
 
 class OverHttp:
-    """A door on the node's `api_address`."""
+    """An interface on the node's `api_address`."""
 
     WAITS_FOR_ROOM = False
-    """Whether the door makes an order wait that the others refuse with TOO_OFTEN."""
+    """Whether the interface makes an order wait that the others refuse with TOO_OFTEN."""
 
     @staticmethod
     def serve(service):
-        """A context that runs the door, and yields what `open` needs to reach it."""
+        """A context that runs the interface, and yields what `open` needs to reach it."""
         return serve(with_binance(service))
 
     async def come_again(self) -> None:
-        """Acts as a client that comes to the node now. These doors listen whatever the state of the node is."""
+        """Acts as a client that comes to the node now. These interfaces listen whatever the state of the node is."""
 
 
 class Http(OverHttp):
-    """Each door has these methods. `wait_s` is how long a command waits for its report."""
+    """Each interface has these methods. `wait_s` is how long a command waits for its report."""
 
     def __init__(self, client: httpx2.AsyncClient, wait_s: float) -> None:
         self._client, self._wait = client, {"wait_s": wait_s}
@@ -89,7 +89,7 @@ class Http(OverHttp):
         return _outcome((await self._client.post("/v1/orders", json=ORDER, params=self._wait)).json())
 
     async def link(self, fields: dict) -> dict:
-        """Enters a list. Returns its report, or a problem. Only the doors of /v1 have this."""
+        """Enters a list. Returns its report, or a problem. Only the interfaces of /v1 have this."""
         answer = (await self._client.post("/v1/order-lists", json=fields, params=self._wait)).json()
         return answer.get("report", answer)
 
@@ -223,9 +223,9 @@ class Fix:
     @classmethod
     @asynccontextmanager
     async def open(cls, venue: Venue, _service, key: ApiKey, wait_s: float):
-        door = cls(venue, key, wait_s)
-        await door._log_on()
-        yield door
+        interface = cls(venue, key, wait_s)
+        await interface._log_on()
+        yield interface
 
     async def _log_on(self) -> None:
         self._client = await self._venue.connect("alice", "RAFTBOOK")
@@ -234,8 +234,8 @@ class Fix:
         self._logon_answer = await self._client.next()
 
     async def come_again(self) -> None:
-        self._venue.door.stop()
-        self._venue.door.start()
+        self._venue.interface.stop()
+        self._venue.interface.start()
         with suppress(ConnectionRefusedError):
             await self._log_on()
 
@@ -265,5 +265,5 @@ def _field(message: str, tag: int) -> str:
     return message.partition(f"|{tag}=")[2].partition("|")[0]
 
 
-V1_DOORS = (Http, HttpBatch, Stream, CborStream, BinaryStream)
-DOORS = (*V1_DOORS, BinanceHttp, BinanceWebSocket, Fix)
+V1_INTERFACES = (Http, HttpBatch, Stream, CborStream, BinaryStream)
+INTERFACES = (*V1_INTERFACES, BinanceHttp, BinanceWebSocket, Fix)

@@ -1,4 +1,4 @@
-"""A client, an instance and a node load nothing that ARCHITECTURE.md marks OPTIONAL, nor what only the others need."""
+"""A client, an instance and a node load no extra that they do not use, nor what only the others need."""
 
 from __future__ import annotations
 
@@ -7,8 +7,16 @@ import sys
 
 import pytest
 
-from tests.test_architecture import OPTIONAL
+from tests.test_architecture import EXTRAS, within
 
+ROSTER_ENDPOINT = {
+    "raftbook.extras",
+    "raftbook.extras.classroom",
+    *(
+        f"raftbook.extras.classroom.{name}"
+        for name in ("endpoint", "naming", "owners", "people", "pseudonyms", "reader")
+    ),
+}
 RAFT = ["pysyncobj", "raftbook.cluster.member", "raftbook.cluster.replication.raft_node"]
 CLIENT = "import sys; from raftbook.client import *; print(*sys.modules)"
 HANDLE = "import sys; from raftbook import Instance; print(*sys.modules)"
@@ -43,6 +51,9 @@ def test_a_sandbox_does_not_import_rich_or_pygments():
     ids=["client", "handle", "instance", "node"],
 )
 def test_a_program_imports_only_the_modules_that_it_needs(code, unwanted):
-    assert "raftbook.extras.fix" in OPTIONAL, "the marks were read"
     loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, timeout=60)
-    assert not {*OPTIONAL, *unwanted} & set(loaded.stdout.split())
+    modules = set(loaded.stdout.split())
+    assert not modules & {*unwanted, "raftbook.market_data.market_data"}
+    assert {name for name in modules if within(name, EXTRAS)} <= (
+        ROSTER_ENDPOINT if code in (NODE, INSTANCE) else set()
+    )

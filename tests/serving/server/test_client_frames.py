@@ -102,7 +102,7 @@ class RecordedTransport:
 
 
 class Listener:
-    """A door that hears everything. It holds the connection for one iteration after `takes` messages."""
+    """An interface that hears everything. It holds the connection for one iteration after `takes` messages."""
 
     is_busy = False
 
@@ -129,7 +129,7 @@ class Told(NamedTuple):
 
 
 def opened(takes=()):
-    """A connection after its handshake, its transport, and its door."""
+    """A connection after its handshake, its transport, and its interface."""
     budget = quota_of_bodies(1 << 30, 1 << 30)
     protocol = NodeWebSocketProtocol(ServerState(None, LimitsConfig()), Share(budget, "client"), lambda: None)
     transport, listener = RecordedTransport(), Listener(protocol, takes)
@@ -140,7 +140,7 @@ def opened(takes=()):
 
 
 async def told(pieces, takes=()):
-    """What a connection tells its door, and does to its client."""
+    """What a connection tells its interface, and does to its client."""
     protocol, transport, listener = opened(takes)
     for piece in pieces:
         if transport.closed:
@@ -225,7 +225,7 @@ def test_a_close_frame_in_buffered_input_is_still_read_at_shutdown():
         protocol, transport, _ = opened([1])
         waits = frame(Opcode.TEXT, b"queued") + frame(Opcode.TEXT, b" " * SLICE_BYTES)
         protocol.data_received(waits + frame(Opcode.CLOSE, b"\x03\xe8"))
-        assert not transport.closed, "a slice was read, and the door holds the connection"
+        assert not transport.closed, "a slice was read, and the interface holds the connection"
         protocol.end(GOING_AWAY, "the node is shutting down")
         for _ in range(10):
             await asyncio.sleep(0)

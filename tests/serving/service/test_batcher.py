@@ -11,13 +11,13 @@ import pytest
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import BusyError
-from raftbook.extras.shards.service import ShardDesk
+from raftbook.extras.shards.service import ShardService
 from raftbook.serving.service.batcher import PART
 from raftbook.serving.service.caller import Rules
 from raftbook.serving.service.exchange_service import Client
 from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.on_node import NodeDesk
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.on_node import NodeExchangeService
+from raftbook.serving.service.request import CommandRequest
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Side
 from tests.engine.exchanges import ACME, limit
@@ -33,10 +33,10 @@ async def service():
 
 @pytest.fixture
 async def submit(service):
-    desk = NodeDesk(service)
+    exchange_service = NodeExchangeService(service)
 
     async def submit(*commands, wait_s=60.0):
-        return (await desk.submit(desk.admit("127.0.0.1"), commands, wait_s))[0]
+        return (await exchange_service.submit(exchange_service.admit("127.0.0.1"), commands, wait_s))[0]
 
     return submit
 
@@ -85,30 +85,32 @@ async def test_a_busy_error_is_raised_without_leaving_a_reference_cycle(service,
         gc.enable()
 
 
-def visit_of(desk):
-    return desk.visit(desk.admit("127.0.0.2"), Client(Outlet(SimpleNamespace(), 1 << 20)))
+def channel_of(exchange_service):
+    return exchange_service.open_channel(
+        exchange_service.admit("127.0.0.2"), Client(Outlet(SimpleNamespace(), 1 << 20))
+    )
 
 
 @pytest.mark.wide
 async def test_a_command_with_its_own_caller_runs_after_the_large_batch_of_that_caller(service):
-    desk = NodeDesk(service)
-    visit, request = visit_of(desk), DeskRequest(CancelAll("alice"), 60.0, None)
-    request.caller = desk.admit("127.0.0.1")
+    exchange_service = NodeExchangeService(service)
+    channel, request = channel_of(exchange_service), CommandRequest(CancelAll("alice"), 60.0, None)
+    request.caller = exchange_service.admit("127.0.0.1")
     service.stall()
-    await desk.submit(request.caller, [order(f"a{number}") for number in range(3 * PART)], 0.0)
-    visit.enter([request])
+    await exchange_service.submit(request.caller, [order(f"a{number}") for number in range(3 * PART)], 0.0)
+    channel.enter([request])
     await asyncio.sleep(1)
     service.resume()
-    await visit.close()
+    await channel.close()
     await service.submissions.settle(timeout_s=1)
     assert not service.state.exchange.orders()
 
 
 async def test_a_node_reports_a_failing_job_if_it_cannot_cancel_after_a_disconnect(service):
-    visit = visit_of(NodeDesk(service))
-    visit.cancel_on_close("alice")
+    channel = channel_of(NodeExchangeService(service))
+    channel.cancel_on_close("alice")
     service.busy_answers = 1_000
-    await visit.close()
+    await channel.close()
     assert ["`busy`" in phrase for phrase in service.jobs.failing()] == [True]
 
 
@@ -118,8 +120,8 @@ async def test_a_forwarding_desk_tries_every_cancel_after_a_disconnect_even_if_o
         raise BusyError("not now")
 
     accounts = []
-    visit = visit_of(ShardDesk(SimpleNamespace(submit=submit), LimitsConfig(), Rules()))
+    channel = channel_of(ShardService(SimpleNamespace(submit=submit), LimitsConfig(), Rules()))
     for account in ("alice", "bob"):
-        visit.cancel_on_close(account)
-    await visit.close()
+        channel.cancel_on_close(account)
+    await channel.close()
     assert accounts == ["alice", "bob"]

@@ -174,9 +174,9 @@ async def feed(venue, key):
 
 @asynccontextmanager
 async def fix_session(venue, key):
-    async with FixVenue(node=venue.service) as door:
+    async with FixVenue(node=venue.service) as interface:
         login = f"|553={key.key_id}|554={sign(key.secret, fix_text_to_sign('alice', 'RAFTBOOK'))}"
-        client = await door.log_on("alice", login, target="RAFTBOOK")
+        client = await interface.log_on("alice", login, target="RAFTBOOK")
         reading = asyncio.create_task(client.next())
         yield lambda: not reading.done()
         reading.cancel()

@@ -7,17 +7,17 @@ import pytest
 from raftbook.engine.state.senders import SenderRow
 from raftbook.errors import ProblemError
 from raftbook.serving.service import stamping
-from raftbook.serving.service.batcher import Reception
+from raftbook.serving.service.batcher import CommandBatcher
 from raftbook.serving.service.caller import Caller, Rules
-from raftbook.serving.service.request import DeskRequest
-from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_DETAIL_BYTES, Stamping, door_refusal, with_refusals
+from raftbook.serving.service.request import CommandRequest
+from raftbook.serving.service.stamping import MAX_AHEAD_S, MAX_DETAIL_BYTES, Stamping, admission_refusal, with_refusals
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import Tick
 from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.stamp_bytes import (
     MINUTE,
     REFUSED,
-    DoorRefusal,
+    AdmissionRefusal,
     decode_refusal,
     decode_stamped,
     encode_stamp,
@@ -75,10 +75,10 @@ def test_the_stamps_of_a_connection_are_checked_again_only_when_caller_sender_or
     admit, admitted, keyed = node.stamping.admit, [], signed_in("alice")
     monkeypatch.setattr(node.stamping, "admit", lambda *given: admitted.append(given) or admit(*given))
     given = [(ANYONE, 7, 0), (ANYONE, 7, 0), (ANYONE, 8, 0), (keyed, 8, 0), (keyed, 8, MINUTE), (keyed, 8, MINUTE)]
-    requests = [DeskRequest(None, 0.0, b"", Stamp(name, 1, 0, until)) for _, name, until in given]
+    requests = [CommandRequest(None, 0.0, b"", Stamp(name, 1, 0, until)) for _, name, until in given]
     for request, (caller, _, _) in zip(requests, given, strict=True):
         request.caller = caller
-    stamps = Reception(node, node.stamping, ANYONE, print)._stamps(requests)
+    stamps = CommandBatcher(node, node.stamping, ANYONE, print)._stamps(requests)
     assert len(admitted) == 4
     assert stamps == [encode_stamp(admit(caller, name, until, 0), 1, 0, until) for caller, name, until in given]
 
@@ -130,19 +130,21 @@ def test_senders_not_yet_in_the_sender_table_count_toward_the_cluster_limit(node
 )
 def test_a_logged_refusal_is_truncated_and_is_valid_unicode(detail, logged):
     problem = ProblemError(400, "malformed", detail, members={"field": "price"})
-    assert door_refusal(ANYONE, problem) == DoorRefusal("", ALL_ACCOUNTS, 400, "malformed", logged, "price")
+    assert admission_refusal(ANYONE, problem) == AdmissionRefusal("", ALL_ACCOUNTS, 400, "malformed", logged, "price")
 
 
 def test_a_logged_refusal_hides_the_secret_part_of_an_api_key():
     public = "rb_trade_7627d8b794ca27dc_"
     key = public + "s" * 43
-    refusal = door_refusal(ANYONE, ProblemError(400, "malformed", f"'{key[:40]}' is wrong", members={"field": key}))
+    refusal = admission_refusal(
+        ANYONE, ProblemError(400, "malformed", f"'{key[:40]}' is wrong", members={"field": key})
+    )
     assert (refusal.detail, refusal.field) == (f"'{public}…' is wrong", f"{public}…")
 
 
 def test_a_logged_refusal_is_attributed_to_the_first_account_of_the_key():
     problem, first, second = ProblemError(403, "forbidden", "no"), Tick(1), Tick(2)
-    refusal = DoorRefusal("k1", "ann", 403, "forbidden", "no", None)
+    refusal = AdmissionRefusal("k1", "ann", 403, "forbidden", "no", None)
     assert with_refusals(signed_in("ann", "bob"), [first, second], {1: problem}) == [first, refusal, second]
     with pytest.raises(ProblemError, match=r"^a key without accounts .* only commands that they may submit"):
         with_refusals(signed_in(), [], {0: problem})
@@ -152,13 +154,13 @@ def test_a_logged_refusal_is_attributed_to_the_first_account_of_the_key():
 @pytest.mark.parametrize(("accounts", "status"), [(["ann"], 503), ([], 400)])
 def test_a_refusal_is_not_logged_if_the_node_is_at_fault_or_the_key_cannot_submit(accounts, status):
     with pytest.raises(ProblemError, match="not for the log"):
-        door_refusal(signed_in(*accounts), ProblemError(status, "some_code", "not for the log"))
+        admission_refusal(signed_in(*accounts), ProblemError(status, "some_code", "not for the log"))
 
 
 def test_an_undecodable_refusal_is_read_as_a_generic_refusal():
     detail = "a node refused this command, and its reason cannot be read"
     for raw in (b"", b"\x96\x01\x02\x03\x04\x05\x06"):
-        assert decode_refusal(bytes([REFUSED]) + raw) == DoorRefusal("", "", 400, "malformed", detail, None)
+        assert decode_refusal(bytes([REFUSED]) + raw) == AdmissionRefusal("", "", 400, "malformed", detail, None)
 
 
 def test_a_stamp_needs_a_command_after_it():

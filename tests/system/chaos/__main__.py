@@ -2,11 +2,12 @@
 
     python -m tests.system.chaos --seeds 1-20                   each seed for some ten seconds
     python -m tests.system.chaos --seeds 7 --nodes 5 --story    one seed again, with its schedule and its story
-    python -m tests.system.chaos --seeds 7 --door binance       through this door; by default the seed chooses one
+    python -m tests.system.chaos --seeds 7 --interface binance       by default, the seed chooses the interface
     make chaos CHAOS="--seeds 1-200 --seconds 30"
 
-With `--door participants`, the venue has TLS and keys, and traders have instances and live books. Such a run has three
-nodes and a fixed number of faults, whatever `--nodes` and `--seconds` say. participants/plans.py has the scenarios.
+With `--interface participants`, the venue has TLS and keys, and traders have instances and live books. Such a run has
+three nodes and a fixed number of faults, whatever `--nodes` and `--seconds` say. participants/plans.py has the
+scenarios.
 
 The exit code is 0 where nothing was violated. A seed that found something leaves its folder behind: the nodes' logs,
 their disks, and the story. The same seed draws the same faults again on every machine; what happens between the
@@ -31,7 +32,7 @@ import msgspec
 
 from tests.support.earlier_release import LAST_RELEASE, install_earlier_release, installed_release
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces, probe
-from tests.system.chaos.interfaces import DOORS
+from tests.system.chaos.interfaces import INTERFACES
 from tests.system.chaos.life import live
 from tests.system.chaos.packet_filter import begin_network
 from tests.system.chaos.participants.life import PARTICIPANTS, live_with_participants
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 
 DEFAULT_SECONDS: Final = 8.0
 FOLDER_VARIABLE: Final = "CHAOS_FOLDER"
-ALL_DOORS: Final = (*DOORS, PARTICIPANTS)
+ALL_INTERFACES: Final = (*INTERFACES, PARTICIPANTS)
 ADMINISTRATORS_PATH: Final = "/usr/sbin:/sbin"
 
 
@@ -81,7 +82,9 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
         default=[(3,), (1, 3, 5, 3)],
         help="such as 3, or 1,3,5,3 for a cluster that grows and shrinks; of several, the seeds take turns",
     )
-    parser.add_argument("--door", choices=ALL_DOORS, help="that the traders use; by default, the seeds take turns")
+    parser.add_argument(
+        "--interface", choices=ALL_INTERFACES, help="that the traders use; by default, the seeds take turns"
+    )
     parser.add_argument("--seconds", type=float, default=DEFAULT_SECONDS, help="in which faults begin, for each seed")
     parser.add_argument(
         "--lenient", action="store_true", help="for a busy machine: a first call after a fault may fail"
@@ -152,14 +155,16 @@ def _runs(options: argparse.Namespace) -> Iterator[_Run]:
             yield with_participants(f"{number} {options.scenario}", plan, f"--scenario {options.scenario}")
         return
     for seed in options.seeds:
-        voters, door = _voters(seed, options), _door(seed, options)
-        name, again = f"{seed} {door}", f"--seeds {seed} --door {door}"
-        if door == PARTICIPANTS:
+        voters, interface = _voters(seed, options), _interface(seed, options)
+        name, again = f"{seed} {interface}", f"--seeds {seed} --interface {interface}"
+        if interface == PARTICIPANTS:
             yield with_participants(name, draw_plan(seed), again)
         else:
             schedule = draw_schedule(seed, [f"n{number + 1}" for number in range(max(voters))], options.seconds)
             again += f" --nodes {','.join(map(str, voters))} --seconds {options.seconds:g}"
-            yield _Run(name, schedule, partial(live, schedule, capabilities=probe(), voters=voters, door=door), again)
+            yield _Run(
+                name, schedule, partial(live, schedule, capabilities=probe(), voters=voters, interface=interface), again
+            )
 
 
 def _live_one(run: _Run, options: argparse.Namespace, folder: Path) -> Outcome:
@@ -183,9 +188,9 @@ def _voters(seed: int, options: argparse.Namespace) -> tuple[int, ...]:
     return options.nodes[seed % len(options.nodes)]
 
 
-def _door(seed: int, options: argparse.Namespace) -> str:
-    """Each door meets each number of nodes."""
-    return options.door or ALL_DOORS[seed // len(options.nodes) % len(ALL_DOORS)]
+def _interface(seed: int, options: argparse.Namespace) -> str:
+    """Each interface meets each number of nodes."""
+    return options.interface or ALL_INTERFACES[seed // len(options.nodes) % len(ALL_INTERFACES)]
 
 
 _HEADING: Final = (

@@ -7,7 +7,7 @@ import time
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Final
 
-from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface
 from raftbook.formats.json import command_from_fields
 from tests.support.waiting import until
 from tests.system.chaos.packet_filter import delaying, losing
@@ -325,10 +325,12 @@ class Chaos:
         cluster = self._cluster
         order = {"symbol": "ACME", "account": cluster.probe_account, "side": "buy", "price": "1", "quantity": "1"}
         (record,) = self._ledger.add([command_from_fields("new", {**order, "client_order_id": f"late-{node_id}"})])
-        async with HttpDoor(cluster, self._ledger, api_key=cluster.admin_key) as door:
+        async with HttpInterface(cluster, self._ledger, api_key=cluster.admin_key) as interface:
             while not record.is_settled:
                 others = cluster.node_ids
-                await door.send(node_id if node_id in others else others[len(record.attempts) % len(others)], [record])
+                await interface.send(
+                    node_id if node_id in others else others[len(record.attempts) % len(others)], [record]
+                )
                 await asyncio.sleep(MINDING_S)
 
     # ---------------------------------------------------------------- links and packets

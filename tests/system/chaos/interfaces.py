@@ -1,4 +1,4 @@
-"""The adapters with which chaos trades through the other doors."""
+"""The adapters with which chaos trades through the other interfaces."""
 
 from __future__ import annotations
 
@@ -14,7 +14,14 @@ from raftbook.client.session import DEFAULT_WAIT_S
 from raftbook.errors import ProblemError
 from raftbook.extras.fix.codec import kinds, orders, tags
 from raftbook.extras.fix.codec.codec import Message, Outgoing, outgoing
-from raftbook.extras.local_cluster.interfaces import NO_ANSWER, TIMEOUT_S, WAIT_S, Door, HttpDoor, note_failure
+from raftbook.extras.local_cluster.interfaces import (
+    NO_ANSWER,
+    TIMEOUT_S,
+    WAIT_S,
+    HttpInterface,
+    Interface,
+    note_failure,
+)
 from raftbook.extras.local_cluster.ledger import Attempt, DefiniteAnswer, Ledger
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
 from raftbook.formats.json import command_to_json
@@ -22,7 +29,7 @@ from raftbook.vocabulary.commands import CancelOrder, Command, NewOrder
 from tests.system.chaos.fix_client import FixClient
 
 
-class StreamDoor(Door):
+class StreamInterface(Interface):
     """/v1/stream, through a session of the client library. It stays at a node until that fails, and then moves on."""
 
     chooses_nodes = True
@@ -77,7 +84,7 @@ class StreamDoor(Door):
                 await client.aclose()
 
 
-class BinanceDoor(Door):
+class BinanceInterface(Interface):
     """Binance's API over HTTP, for limit orders and cancels. It follows the table in docs/binance/failures.md.
 
     The cluster needs `[binance] enabled`, and no keys. `symbol` is an instrument with assets.
@@ -153,7 +160,7 @@ def _in_binances_words(command: NewOrder | CancelOrder) -> dict[str, Any]:
     }
 
 
-class FixDoor(Door):
+class FixAcceptor(Interface):
     """A FIX trading session, for limit orders and cancels of one account. It stays at a node until that fails.
 
     It sends each command once, and leaves the rest to the session. So only the first attempt gets the answer. Later
@@ -222,7 +229,7 @@ class FixDoor(Door):
 
 
 def _order_or_cancel(command: Command) -> NewOrder | CancelOrder:
-    assert isinstance(command, NewOrder | CancelOrder), "this door takes only orders and cancels"
+    assert isinstance(command, NewOrder | CancelOrder), "this interface takes only orders and cancels"
     return command
 
 
@@ -250,9 +257,9 @@ def _value_for(meaning: object, meanings: Mapping[str, object]) -> str:
     return next(value for value, other in meanings.items() if other is meaning)
 
 
-DOORS: Final[Mapping[str, type[Door]]] = {
-    "http": HttpDoor,
-    "stream": StreamDoor,
-    "binance": BinanceDoor,
-    "fix": FixDoor,
+INTERFACES: Final[Mapping[str, type[Interface]]] = {
+    "http": HttpInterface,
+    "stream": StreamInterface,
+    "binance": BinanceInterface,
+    "fix": FixAcceptor,
 }

@@ -11,7 +11,7 @@ class Outcome:
     """The counts are by kind of fault; `lacking` is what this machine could not do."""
 
     seed: int
-    door: str = "http"
+    interface: str = "http"
     faults: Counter[str] = field(default_factory=Counter)
     passed_over: Counter[str] = field(default_factory=Counter)
     """Faults for which there was no target just then, for instance a pause of a node that was down."""

@@ -16,25 +16,25 @@ from raftbook.extras.binance.common.time_unit import in_microseconds
 from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.types import Role
 
 
 class Backend:
-    """Runs the Binance API's requests. `desk` is the node's service for commands and reads, which all APIs share."""
+    """Runs the Binance API's requests. `service` is the node's service for commands and reads, which all APIs share."""
 
-    def __init__(self, desk: NodeDesk, limits: RateLimits) -> None:
-        self.desk = desk
-        self.reads = desk.reads
-        self.keys = Signatures(desk)
+    def __init__(self, service: NodeExchangeService, limits: RateLimits) -> None:
+        self.exchange_service = service
+        self.reads = service.reads
+        self.keys = Signatures(service)
         self.limits = limits
-        self.rules = rules_of(desk.reads)
+        self.rules = rules_of(service.reads)
         self._account_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def call(self, request: Request, given: dict[str, str], caller: Caller, signer: Signer | None) -> Call:
         if self.rules is not None:
             check_forms(request, given, self.rules, decimals_in(self.reads.state))
-        return Call(self.desk, caller, request.read(given), self.limits, signer)
+        return Call(self.exchange_service, caller, request.read(given), self.limits, signer)
 
     async def answer(
         self,
@@ -54,8 +54,8 @@ class Backend:
         if has_microseconds:
             document = in_microseconds(document)
         if request.role is not Role.TRADE and has_parts(document):
-            return sliced_pieces(document, JSON, self.desk.slices)
-        return await self.desk.encoded(caller, document, JSON)
+            return sliced_pieces(document, JSON, self.exchange_service.slices)
+        return await self.exchange_service.encoded(caller, document, JSON)
 
     async def _handle_by_rules(self, request: Request, call: Call) -> object:
         """Runs a handler under `[binance] exchange_info`. Locks the account, so that filters see its earlier orders."""

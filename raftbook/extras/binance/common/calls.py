@@ -28,7 +28,7 @@ from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.queries import State
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
@@ -69,9 +69,14 @@ class Call:
     """A parsed request for a handler. `values` maps each parameter name to the value sent, its default, or None."""
 
     def __init__(
-        self, desk: NodeDesk, caller: Caller, values: dict[str, Any], limits: RateLimits, signer: Signer | None = None
+        self,
+        service: NodeExchangeService,
+        caller: Caller,
+        values: dict[str, Any],
+        limits: RateLimits,
+        signer: Signer | None = None,
     ) -> None:
-        self.desk = desk
+        self.exchange_service = service
         self.caller = caller
         self.values = values
         self.limits = limits
@@ -82,15 +87,15 @@ class Call:
 
     @property
     def reads(self) -> Reads:
-        return self.desk.reads
+        return self.exchange_service.reads
 
     @property
     def is_strict(self) -> bool:
-        return self.desk.reads.config.binance.strict
+        return self.exchange_service.reads.config.binance.strict
 
     @property
     def rules(self) -> Rules | None:
-        return rules_of(self.desk.reads)
+        return rules_of(self.exchange_service.reads)
 
     @property
     def symbol_rules(self) -> SymbolRules | None:

@@ -9,7 +9,7 @@ from raftbook.errors import OrdersRefusedError, RaftbookError
 from raftbook.formats.json import Json
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.vocabulary.commands import Command, NewList, ReplaceOrder
-from raftbook.vocabulary.types import TIPS_BEYOND_ALLOWANCE, Reason
+from raftbook.vocabulary.types import PEAKS_BEYOND_ALLOWANCE, Reason
 
 
 class Fault(NamedTuple):
@@ -116,7 +116,7 @@ _UNKNOWN_OUTCOME: Final = Fault(
 _PRICE: Final = Fault(400, -1013, "Filter failure: PRICE_FILTER")
 _QUANTITY: Final = Fault(400, -1013, "Filter failure: LOT_SIZE")
 _NO_LEVEL: Final = Fault(400, -2010, "Order book liquidity is too low for this pegged order.")
-_TOO_MANY_TIPS: Final = Fault(400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDERS")
+_TOO_MANY_PEAKS: Final = Fault(400, -1013, "Filter failure: MAX_NUM_ICEBERG_ORDERS")
 _NO_MARKET: Final = Fault(400, -2010, "Market is closed.")
 
 _FAULTS: Final[Mapping[str, Fault]] = {
@@ -187,8 +187,8 @@ def fault_of_refusal(reason: Reason, detail: str | None, command: Command) -> Fa
         return error.fault
     if reason is Reason.NO_LIQUIDITY and (isinstance(command, NewList) or getattr(command, "peg", None) is not None):
         return _NO_LEVEL
-    if detail is not None and detail.startswith(TIPS_BEYOND_ALLOWANCE):
-        return _TOO_MANY_TIPS
+    if detail is not None and detail.startswith(PEAKS_BEYOND_ALLOWANCE):
+        return _TOO_MANY_PEAKS
     return _FAULTS.get(reason) or Fault(409, INTERNAL.code, detail or reason.replace("_", " "))
 
 

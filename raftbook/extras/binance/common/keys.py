@@ -29,7 +29,7 @@ from raftbook.extras.binance.common.errors import (
 from raftbook.security.hmac_secrets import is_signed, secret_of
 from raftbook.security.signing import verify_bytes
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIERS, KEY_ID_PATTERN, Role
 
@@ -46,8 +46,8 @@ _ED25519: Final = re.compile(r"[A-Za-z0-9+/]{86}==", re.ASCII)
 class Signatures:
     """Checks requests against the cluster's API keys. If no keys are required, an account's name is its key."""
 
-    def __init__(self, desk: NodeDesk) -> None:
-        self._desk = desk
+    def __init__(self, service: NodeExchangeService) -> None:
+        self._service = service
 
     def signer(
         self,
@@ -87,14 +87,14 @@ class Signatures:
 
     def _find(self, key: str, role: Role) -> KeyRecord | None:
         """Returns the API key's record, or None if the node requires no keys. Raises if the key is refused."""
-        if self._desk.keys is None:
+        if self._service.keys is None:
             if not (key.isascii() and IDENTIFIERS.allows(key.encode())):
                 raise BinanceError(BAD_KEY)
             return None
         if KEY_ID_PATTERN.fullmatch(key) is None:
             raise BinanceError(BAD_KEY)
-        record = self._desk.keys.find(key)
-        if record is None and self._desk.reads.stale_since is not None:
+        record = self._service.keys.find(key)
+        if record is None and self._service.reads.stale_since is not None:
             raise BinanceError(UNAVAILABLE)  # The key may be newer than this node's state.
         if (
             record is None
@@ -134,14 +134,14 @@ class Signatures:
         if window_ns is None:
             raise BinanceError(MALFORMED, "recvWindow")
         if window_ns > _LONGEST_WINDOW_NS:
-            raise BinanceError(MALFORMED if rules_of(self._desk.reads) is None else LONG_WINDOW, "recvWindow")
-        if window_ns % 1_000 and rules_of(self._desk.reads) is not None:
+            raise BinanceError(MALFORMED if rules_of(self._service.reads) is None else LONG_WINDOW, "recvWindow")
+        if window_ns % 1_000 and rules_of(self._service.reads) is not None:
             raise BinanceError(TOO_PRECISE, "recvWindow")
         return window_ns
 
     def _checked(self, record: KeyRecord, signed: bytes, signature: str) -> bytes:
         """Verifies the signature, and returns its bytes. Raises BinanceError if it is wrong."""
-        master = self._desk.hmac_master
+        master = self._service.hmac_master
         if is_hmac(signature):
             if master is not None and is_signed(secret_of(master, record), signature, signed):
                 return bytes.fromhex(signature)

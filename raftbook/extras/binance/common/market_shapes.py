@@ -21,7 +21,7 @@ from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     MAX_INTEGER,
-    MOST_TIPS,
+    MOST_PEAKS,
     PERCENT_DECIMALS,
     Side,
     TradingStatus,
@@ -109,7 +109,7 @@ def filters_to_json(instrument: Instrument, *, is_strict: bool) -> list[Json]:
             "applyToMarket": is_strict,
             "avgPriceMins": 0,
         },
-        {"filterType": "ICEBERG_PARTS", "limit": MOST_TIPS},
+        {"filterType": "ICEBERG_PARTS", "limit": MOST_PEAKS},
         {
             "filterType": "NOTIONAL",
             "minNotional": notional(instrument, instrument.min_notional or 0),

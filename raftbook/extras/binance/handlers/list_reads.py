@@ -47,7 +47,7 @@ async def live_list(call: Call, list_id: int | None, name: str | None, symbol: s
         if count <= _GLANCED_AT_ONCE:
             found: Iterable[bytes] = latest_id()
         else:
-            found = await call.desk.slices.values(call.caller.name, count // GLANCES_A_COPY, latest_id)
+            found = await call.exchange_service.slices.values(call.caller.name, count // GLANCES_A_COPY, latest_id)
         list_id = max(map(int, found))
     return [
         order
@@ -124,7 +124,7 @@ async def _live_ids(call: Call) -> AsyncIterator[list[int]]:
     def one_of_each(orders: Iterator[OrderState]) -> Iterable[OrderState]:
         return {order.list_id: order for order in orders if order.list_id is not None}.values()
 
-    async for part in call.desk.slices.parts(await account_orders(call, None, LIVE_STATUSES, one_of_each)):
+    async for part in call.exchange_service.slices.parts(await account_orders(call, None, LIVE_STATUSES, one_of_each)):
         yield [decode_order(order).list_id or 0 for order in part]
 
 

@@ -159,10 +159,10 @@ async def _with_status(call: Call) -> list[str]:
 
     symbols = _named(call)
     if symbols is None:
-        await call.desk.slices.yield_now()
+        await call.exchange_service.slices.yield_now()
         symbols = (pair_symbols if wanted in (None, ended) else live_pairs)(call.reads.state)
     found: list[str] = []
-    async for part in call.desk.slices.parts(symbols):
+    async for part in call.exchange_service.slices.parts(symbols):
         found += (symbol for symbol in part if is_in_capitals(symbol) and (wanted is None or is_wanted(symbol)))
     return found
 
@@ -197,7 +197,7 @@ async def depth(call: Call) -> Json:
     limit = call.values["limit"]
     (symbol,) = await named_symbols(call)
     instrument = instruments_of(call.reads.state)[symbol]
-    async with call.desk.reading(call.caller, 2 * limit):
+    async with call.exchange_service.reading(call.caller, 2 * limit):
         bids, asks = depth_of(call.reads.state, instrument.symbol, limit)
         sequence = call.reads.feed.sequence(instrument.symbol)
 

@@ -45,7 +45,7 @@ from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, OrderStatus
 async def catch_up(call: Call) -> None:
     """Waits until this node has applied all committed commands, including the connection's earlier ones."""
     await asyncio.sleep(0)  # Let the earlier commands enter the log first.
-    await call.desk.catch_up(None, is_linearizable=True, wait_s=TIMEOUT_S)
+    await call.exchange_service.catch_up(None, is_linearizable=True, wait_s=TIMEOUT_S)
 
 
 # --- One order --------------------------------------------------------------------------------------------------------
@@ -102,7 +102,7 @@ async def open_orders(call: Call) -> Items:
         call, symbol, LIVE_STATUSES, lambda orders: (one for one in orders if is_listed(instruments[one.symbol]))
     )
     documents = Packed()
-    async for part in best_known_parts(call.reads, call.desk.slices.parts(found)):
+    async for part in best_known_parts(call.reads, call.exchange_service.slices.parts(found)):
         documents.extend(msgpack.encode(shapes.known_order_to_json(one, instruments[one.order.symbol])) for one in part)
     return Items(documents, msgpack.decode)
 
@@ -121,7 +121,9 @@ async def all_orders(call: Call) -> Items:
         found = await account_orders(call, symbol, tuple(OrderStatus), page, from_id or 0)
         known = await known_orders(call.reads, [*map(decode_order, found)])
     elif from_id is not None:
-        async for part in call.desk.slices.parts(await account_orders(call, symbol, tuple(OrderStatus), iter, from_id)):
+        async for part in call.exchange_service.slices.parts(
+            await account_orders(call, symbol, tuple(OrderStatus), iter, from_id)
+        ):
             known += (await _changed_in(call, part, times))[: limit - len(known)]
             if len(known) == limit:
                 break
@@ -142,7 +144,7 @@ async def _by_time(call: Call, symbol: str, times: range, limit: int, *, newest_
         return sorted(by_id.values(), key=lambda one: one.changed_at, reverse=newest_first)[:limit]
 
     live: list[KnownOrder] = []
-    async for part in call.desk.slices.parts(await account_orders(call, symbol, LIVE_STATUSES, iter)):
+    async for part in call.exchange_service.slices.parts(await account_orders(call, symbol, LIVE_STATUSES, iter)):
         live = page_of([*live, *await _changed_in(call, part, times)])
     accounts = (call.known_signer.account,)
     question = Find(
@@ -165,7 +167,7 @@ async def account_orders(
         yield from map(encode_plain, choose(found_orders(call.reads.state, conditions)))
 
     size = search_size(call.reads.state, conditions, sys.maxsize)
-    return await call.desk.slices.values(call.caller.name, size, chosen)
+    return await call.exchange_service.slices.values(call.caller.name, size, chosen)
 
 
 # --- Changes of one order ---------------------------------------------------------------------------------------------

@@ -167,7 +167,7 @@ async def test(call: Call) -> Json:
 
 async def submit(call: Call, command: Command) -> Execution:
     if call.submit is None:
-        (report,) = await call.desk.submit(call.caller, [command], TIMEOUT_S)
+        (report,) = await call.exchange_service.submit(call.caller, [command], TIMEOUT_S)
     else:
         report = await call.submit(call.caller, command)
     if report.whole is not None and type(command) is CancelAll:

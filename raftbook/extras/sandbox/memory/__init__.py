@@ -1,8 +1,8 @@
 """An exchange inside the caller's thread, with a clock of its own: `raftbook.in_memory`.
 
-    blocking client ──▶ link ──▶ /v1 API ──▶ `NodeDesk` ──▶ service ──▶ engine, feed, history database
+    blocking client ──▶ link ──▶ /v1 API ──▶ `NodeExchangeService` ──▶ service ──▶ engine, feed, history database
 
-The client, the API and `NodeDesk` (the request checks) are a real cluster's. HTTP, retries and Raft are left out.
+The client, the API and the exchange service are a real cluster's. HTTP, retries and Raft are left out.
 
     exchange.py     `in_memory`, and the methods that it has besides those of the blocking client
     link.py         passes the client's requests and streams to the API, without sockets

@@ -16,7 +16,7 @@ from raftbook.extras.sandbox.memory.service import MemoryService
 from raftbook.security.signing import STREAM_TARGET
 from raftbook.serving.api.http.endpoint import Copy, EndpointRoute, Handler, HttpAnswer, Reading
 from raftbook.serving.api.reading.query import Query
-from raftbook.serving.api.routes import Router, door_of_node
+from raftbook.serving.api.routes import Router, api_of_node
 from raftbook.serving.server.conversation import IS_HANDSHAKE, Begin
 from raftbook.serving.server.formats.long_lists import has_parts, sliced_pieces
 from raftbook.serving.server.formats.media_types import JSON
@@ -24,7 +24,7 @@ from raftbook.serving.server.formats.problems import problem_of, problem_respons
 from raftbook.serving.server.formats.slices import pieces_of
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.http_callers import admit
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamps import Stamp
@@ -37,7 +37,7 @@ _TARGETS_KEPT: Final = 1_024
 """The size of the cache of parsed paths and parameters. A simulation repeats the same few requests."""
 
 
-class _Desk(NodeDesk):
+class _Service(NodeExchangeService):
     """Submits a single command at once. A node would wait one loop iteration to batch it with other callers'."""
 
     def submit(
@@ -51,23 +51,23 @@ class _Desk(NodeDesk):
         if len(commands) > 1 or not wait_s or stamp is not None:
             return super().submit(caller, commands, wait_s, when_joined, stamp)
         when_joined()
-        return self._service.submissions.submit(commands, wait_s=wait_s)  # There is no API key to check.
+        return self._node_service.submissions.submit(commands, wait_s=wait_s)  # There is no API key to check.
 
 
 class Calls:
-    def __init__(self, service: MemoryService) -> None:
-        self._service = service
-        self._desk = _Desk(service)
-        self._desk.slices.may_fork = False  # Never fork the user's process. Blocking the loop is harmless here.
+    def __init__(self, node_service: MemoryService) -> None:
+        self._node_service = node_service
+        self._service = _Service(node_service)
+        self._service.slices.may_fork = False  # Never fork the user's process. Blocking the loop is harmless here.
         # Turn off the stale-feed check: its timer would keep firing while a call waits on an idle feed.
-        self._desk.stale_notices.may_go_stale = False
-        router = door_of_node(self._desk, service).app
+        self._service.stale_notices.may_go_stale = False
+        router = api_of_node(self._service, node_service).app
         assert isinstance(router, Router)
         self._router = router
         self._target = lru_cache(_TARGETS_KEPT)(self._read_target)
 
     async def call(self, method: str, path: str, parameters: Parameters, body: bytes) -> Reply:
-        self._service.check_whole()
+        self._node_service.check_whole()
         try:
             scope, endpoint = self._target(method, path, parameters)
             if endpoint is None:  # Let the router write the error.
@@ -80,7 +80,9 @@ class Calls:
                 result = await result.read()
             if type(result) is HttpAnswer:
                 if has_parts(result.document):
-                    content = b"".join([one async for one in sliced_pieces(result.document, JSON, self._desk.slices)])
+                    content = b"".join(
+                        [one async for one in sliced_pieces(result.document, JSON, self._service.slices)]
+                    )
                 else:
                     content = b"".join(pieces_of(result.document, JSON))
                 return result.status, result.log_index, result.headers, content
@@ -93,7 +95,7 @@ class Calls:
 
     async def open_stream(self) -> Begin | Reply:
         """Opens the WebSocket stream. Returns the function that starts its handler, or the error response."""
-        self._service.check_whole()
+        self._node_service.check_whole()
         messages = await _messages_of(self._router, {**self._scope("GET", STREAM_TARGET), IS_HANDSHAKE: True})
         begin: Begin | None = messages[0].get("begin")
         return begin or _reply_of(messages)
@@ -117,7 +119,7 @@ class Calls:
             "query_string": (urlencode(parameters) or given_query).encode(),
             "headers": [(b"content-type", JSON.encode())],
         }
-        admit(self._desk, scope)
+        admit(self._service, scope)
         return scope
 
 

@@ -32,7 +32,7 @@ def _terms_in(state: Callable[[], StateMachine], symbols: list[str]) -> TermGrou
 
 
 class MemoryHistory:
-    """Replaces `HistoryKeeper`, which runs a node's history database in another process. Opens it on first use."""
+    """Replaces `HistoryClient`, which runs a node's history database in another process. Opens it on first use."""
 
     fault: str | None = None
     used_ratio = 0.0

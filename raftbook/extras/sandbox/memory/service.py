@@ -15,7 +15,7 @@ from raftbook.basics.jobs import Jobs
 from raftbook.cluster.config.cluster import BinanceConfig, Config, NodeConfig, SecurityConfig
 from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
-from raftbook.cluster.node.feed_updater import FeedKeeper
+from raftbook.cluster.node.feed_updater import FeedUpdater
 from raftbook.cluster.node.known_nodes import known_nodes
 from raftbook.cluster.node.leader_transfers import ONLY_VOTER
 from raftbook.cluster.node.peer_signatures import PeerSignatures
@@ -79,7 +79,9 @@ class MemoryService:
         self.state = StateMachine()
         self.history = MemoryHistory(lambda: self.state)
         self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
-        self._feed_keeper = FeedKeeper(lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call())
+        self._feed_updater = FeedUpdater(
+            lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call()
+        )
         self.peer_signatures = PeerSignatures(lambda _peer, _message: False)
         self._is_applying = False
         self.after_commands: Callable[[], None] = lambda: None
@@ -137,9 +139,9 @@ class MemoryService:
         self.log.append(entry)
         result = self.state.apply(index, entry)
         self._publisher.executed(result, self.state.watermarks)
-        self._feed_keeper.executed(result)
+        self._feed_updater.executed(result)
         self.history.executed(result)
-        for observer in (self._publisher, self._feed_keeper, self.history):
+        for observer in (self._publisher, self._feed_updater, self.history):
             observer.applied(index)
         self._is_applying = False
         return result
@@ -151,13 +153,13 @@ class MemoryService:
 
     @property
     def feed(self) -> Feed:
-        return self._feed_keeper.feed
+        return self._feed_updater.feed
 
     def may_lose_history(self, _leaving: str, /) -> bool:
         return False
 
     def listen_to_feed(self, listener: Callable[[], None], is_interested: Callable[[], bool]) -> None:
-        self._feed_keeper.listen(listener, is_interested)
+        self._feed_updater.listen(listener, is_interested)
 
     def check_level(self, command: Command, /) -> None:
         if isinstance(command, _OF_THE_CLUSTER):
@@ -202,7 +204,7 @@ class MemoryService:
         on_reports: Callable[[Sequence[Report]], None],
         stamps: Sequence[bytes] = (),
     ) -> int:
-        assert not stamps, "the desk refuses stamps"
+        assert not stamps, "the exchange service refuses stamps"
         decoded = [one.decoded() if isinstance(one, EncodedOrder) else cast("Command", one) for one in commands]
         for command in decoded:
             self.check_level(command)

@@ -55,11 +55,11 @@ class SandboxConversation:
     def __init__(self, setting: Setting, begin: Begin, socket: FaultySocket) -> None:
         self._setting = setting
         self._socket = socket
-        self._door = begin(cast("Socket", socket))
+        self._interface = begin(cast("Socket", socket))
 
     @property
     def is_busy(self) -> bool:
-        return self._door.is_busy
+        return self._interface.is_busy
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
         setting = self._setting
@@ -68,7 +68,7 @@ class SandboxConversation:
             if not setting.rules.admits_message():
                 return 1
         if not is_text:
-            return self._door.take(messages, is_text)
+            return self._interface.take(messages, is_text)
         messages = [*map(with_account_names, messages)]
         if not setting.may_resume:
             messages = [_POSITION.sub(b'"from_sequence":null', message) for message in messages]
@@ -77,7 +77,7 @@ class SandboxConversation:
                 *takewhile(lambda message: not setting.service.submissions.play_money(accounts_in(message)), messages)
             ]
             if known:
-                return self._door.take(known, is_text)
+                return self._interface.take(known, is_text)
         self._socket.hold(self._take_later(messages[0]))
         return 1
 
@@ -90,7 +90,7 @@ class SandboxConversation:
             return
         if context is not None:
             works = self._socket.works = []
-            context.run(self._door.take, [message], True)
+            context.run(self._interface.take, [message], True)
             self._socket.works = None
             for work in works:
                 await work
@@ -109,7 +109,7 @@ class SandboxConversation:
         if fault is None:
             return context
         if fault.kind in REFUSING:
-            cast("ApiSession", self._door).refuse(message, error_for(fault, time.time()))
+            cast("ApiSession", self._interface).refuse(message, error_for(fault, time.time()))
             return None
         seconds = fault.seconds or 0.0
         ahead_ns = [round(seconds * 1e9)] if fault.kind == "clock" else []
@@ -132,12 +132,12 @@ class SandboxConversation:
         return context
 
     def leave(self) -> None:
-        self._door.leave()
+        self._interface.leave()
 
     async def closed(self) -> None:
         if self._setting.rules is not None:
             self._setting.rules.stop()
-        await self._door.closed()
+        await self._interface.closed()
 
 
 def _visitor_of(name: str) -> Visitor | None:

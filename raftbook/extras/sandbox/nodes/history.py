@@ -10,7 +10,7 @@ import socket
 import threading
 from contextlib import closing, suppress
 
-from raftbook.cluster.node.history_client import HistoryKeeper
+from raftbook.cluster.node.history_client import HistoryClient
 from raftbook.records.history.worker.messages import Settings
 from raftbook.records.history.worker.process import connected_history, locked_folder, reporting_crash
 
@@ -50,7 +50,7 @@ class _Thread(threading.Thread):
             self.join()
 
 
-class HistoryInThread(HistoryKeeper):
+class HistoryInThread(HistoryClient):
     def _start_process(self, _own: socket.socket, connection: socket.socket, for_terms: socket.socket) -> _Thread:
         thread = _Thread(
             socket.socket(fileno=connection.detach()), socket.socket(fileno=for_terms.detach()), self._settings

@@ -22,8 +22,8 @@ from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.errors import NoQuorumError
-from raftbook.extras.binance.api import binance_door
-from raftbook.extras.fix.acceptor import FixDoor
+from raftbook.extras.binance.api import binance_api
+from raftbook.extras.fix.acceptor import FixAcceptor
 from raftbook.extras.local_cluster import peer_routes
 from raftbook.extras.sandbox.faults import Fault
 from raftbook.extras.sandbox.link import Link
@@ -35,12 +35,12 @@ from raftbook.extras.sandbox.nodes import wallet
 from raftbook.extras.sandbox.nodes.layer import Layer
 from raftbook.extras.sandbox.nodes.limits import BinanceLimits
 from raftbook.extras.sandbox.nodes.service import WAIT_S, SandboxService
-from raftbook.extras.sandbox.nodes.steering import steering_door
+from raftbook.extras.sandbox.nodes.steering import steering_interface
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import price_text
 from raftbook.security.logs import configure_logs
 from raftbook.serving.process.node import halt_on_unhandled
-from raftbook.serving.process.node_app import NodeApp, open_fix_door
+from raftbook.serving.process.node_app import NodeApp, open_fix_acceptor
 from raftbook.serving.process.running import new_event_loop, raise_descriptor_limit
 from raftbook.serving.server.server import BoundedServer
 from raftbook.vocabulary.commands import Command
@@ -74,7 +74,7 @@ class Node:
         self._layer = Layer(director)
         self._server: BoundedServer | None = None
         self._opened = contextlib.AsyncExitStack()
-        self._fix_door: FixDoor | None = None
+        self._fix_acceptor: FixAcceptor | None = None
         self._trades_told_until = 0
         self._config: Config
         self._service: SandboxService
@@ -113,14 +113,14 @@ class Node:
             note_unknown=self._layer.note_unknown,
             note_ban=self._layer.note_ban,
         )
-        binance = partial(binance_door, limits=limits, more_requests=wallet.REQUESTS)
-        app = NodeApp(service, server.figures, [steering_door(self._director, node_id)], binance)
+        binance = partial(binance_api, limits=limits, more_requests=wallet.REQUESTS)
+        app = NodeApp(service, server.figures, [steering_interface(self._director, node_id)], binance)
         await service.transport.start()
         service.start()
         self._opened.push_async_callback(service.stop)
         await self._wait_until_ready()
         self._layer.open(app, service, limits, resets)
-        self._fix_door = open_fix_door(app, server, node_id)
+        self._fix_acceptor = open_fix_acceptor(app, server, node_id)
         if not server.started:
             server.server_state.run(server.serve([ListenAddress.for_clients(node_id, node.api).bind()]))
             await asyncio.sleep(0)
@@ -140,8 +140,8 @@ class Node:
 
     async def close(self) -> None:
         self._layer.close()
-        if self._fix_door is not None:
-            self._fix_door.stop()
+        if self._fix_acceptor is not None:
+            self._fix_acceptor.stop()
         await self._opened.aclose()
 
     # The traders.
@@ -197,8 +197,8 @@ class Node:
 
     async def disconnect(self, path: str) -> None:
         self._layer.disconnect(path)
-        if self._fix_door is not None and not path:
-            self._fix_door.disconnect("the sandbox closes this connection on request")
+        if self._fix_acceptor is not None and not path:
+            self._fix_acceptor.disconnect("the sandbox closes this connection on request")
 
     async def disturb_streams(self, fault: Mapping[str, object]) -> int:
         return self._layer.disturb_streams(msgspec.convert(fault, Fault))

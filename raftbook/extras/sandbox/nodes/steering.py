@@ -19,7 +19,7 @@ from raftbook.extras.sandbox.faults import KINDS, MOST_SECONDS, Fault
 from raftbook.extras.sandbox.link import Link
 from raftbook.formats.json import dumps
 from raftbook.serving.api.routes import Router
-from raftbook.serving.server.entrance import Door
+from raftbook.serving.server.entrance import Interface
 from raftbook.serving.server.formats.bodies import read_body
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import problem_response
@@ -41,7 +41,7 @@ class _Nothing(msgspec.Struct, forbid_unknown_fields=True):
     pass
 
 
-def steering_door(director: Link, node_id: str) -> Door:
+def steering_interface(director: Link, node_id: str) -> Interface:
     async def describe(_: Request) -> Response:
         return _answer(await director.call("describe"))
 
@@ -74,7 +74,7 @@ def steering_door(director: Link, node_id: str) -> Door:
         Route(f"{PATH}/faults", add_fault, methods=["POST"]),
         Route(f"{PATH}/faults", end_faults, methods=["DELETE"]),
     ]
-    return Door((f"{PATH}/",), Router(routes), routes, problem_response)
+    return Interface((f"{PATH}/",), Router(routes), routes, problem_response)
 
 
 async def _read(request: Request, kind: type[_Body], example: str) -> _Body:

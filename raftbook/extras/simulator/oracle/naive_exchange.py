@@ -63,7 +63,7 @@ from raftbook.extras.simulator.oracle.naive_terms import (
     judge_new_order,
     judge_replaced_order,
     refuse_beyond_limits,
-    refuse_more_tips,
+    refuse_more_peaks,
     refuse_without_funds,
 )
 from raftbook.vocabulary import commands, decode_command
@@ -85,7 +85,7 @@ from raftbook.vocabulary.events import (
 )
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import AccountRecord, Instrument, UsageRecord
-from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.stamps import Stamp, Stamped
 from raftbook.vocabulary.types import (
     CLOSED_ORDERS_KEPT,
@@ -227,7 +227,9 @@ class NaiveExchange(FundedRecords):
         if isinstance(logged, Stamped) and self.feature_level < 8:
             logged = decode_command(encode_logged(logged), self.feature_level)
         command = without_stamp(logged)
-        if (isinstance(logged, Stamped) and not self._uses_number(logged.stamp)) or isinstance(command, DoorRefusal):
+        if (isinstance(logged, Stamped) and not self._uses_number(logged.stamp)) or isinstance(
+            command, AdmissionRefusal
+        ):
             return Execution(origin, sequence, self.log_index, self.time, False, None, ())
         if not isinstance(command, commands.SessionCommand):
             order = self._answer(self._of_this_level(command))
@@ -532,7 +534,7 @@ class NaiveExchange(FundedRecords):
                 changes[other] = judge_replaced_order(self, other, only_quantity)
         self.money.refuse_without_funds(list(changes.values()))
         self.money.refuse_beyond_position(list(changes.values()))
-        refuse_more_tips(self, changes)
+        refuse_more_peaks(self, changes)
         start(self, [one for one, to_be in changes.items() if self._change(one, to_be)])
         return order
 
@@ -550,7 +552,7 @@ class NaiveExchange(FundedRecords):
             self.book_of(order).remove(order)
             self.show(order)
             order.price, order.stop_price, order.display_quantity, order.expire_time = terms
-            order.quantity, order.tip = wanted.quantity, None
+            order.quantity, order.peak = wanted.quantity, None
             if order.status is OrderStatus.UNTRIGGERED:
                 order.trailing_since = None
         self.tell_order(EventKind.ORDER_REPLACED, order)

@@ -153,7 +153,7 @@ def _play(records: NaiveRecords, order: NaiveOrder, makers: list[NaiveOrder]) ->
         maker.take(quantity, maker.limit)
         taker.take(quantity, maker.limit)
         if maker.leaves_quantity > 0:
-            maker.tip = maker.full_tip
+            maker.peak = maker.full_peak
             level = [other for other in queue if other.price == maker.price]
             queue.insert(len(level), maker)
     return None if taker.leaves_quantity == 0 else Reason.FOK, met
@@ -229,8 +229,8 @@ def _after_trade(records: NaiveRecords, order: NaiveOrder) -> None:
         records.close(order, OrderStatus.FILLED)
     elif order.largest_notional() > LARGEST:
         records.cancel(order, Reason.OUT_OF_RANGE)
-    elif order.tip == 0:
-        order.tip = order.full_tip
+    elif order.peak == 0:
+        order.peak = order.full_peak
         records.note_arrival(order)
         records.show(order)
         records.tell_order(EventKind.ORDER_RESTATED, order, Reason.ICEBERG_REFRESH)
@@ -267,7 +267,7 @@ def _rest(records: NaiveRecords, order: NaiveOrder) -> None:
     if order.largest_notional() > LARGEST or level_is_too_large:
         records.cancel(order, Reason.OUT_OF_RANGE)
     else:
-        order.tip = order.full_tip
+        order.peak = order.full_peak
         book.resting.append(order)
         records.show(order)
 

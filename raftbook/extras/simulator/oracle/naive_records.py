@@ -98,11 +98,11 @@ def content_of(command: Any) -> tuple[object, ...]:
 class NaiveOrder:
     """An accepted order. `arrival` is its time priority, lowest first. `fees` is (maker, taker), if it needs funds.
 
-    `tip` is a resting iceberg's visible quantity, otherwise None. `shown` is the quantity last published for the order.
-    `best` is the best price that a trailing stop has seen since the trade with the id `trails_from`.
-    `is_paused` is set on a stop from a trade bust until the next trade. `costs` is the funds held for a market buy.
-    `runs_out` is the cancel reason if a `spend` or `proceeds` order finds too little in the book for its amount.
-    `ends_with` is the cancel reason if an interrupted mass cancel has yet to cancel this order.
+    `peak` is a resting iceberg's visible quantity, otherwise None. `shown` is the quantity last published for the
+    order. `best` is the best price that a trailing stop has seen since the trade with the id `trails_from`. `is_paused`
+    is set on a stop from a trade bust until the next trade. `costs` is the funds held for a market buy. `runs_out` is
+    the cancel reason if a `spend` or `proceeds` order finds too little in the book for its amount. `ends_with` is the
+    cancel reason if an interrupted mass cancel has yet to cancel this order.
     """
 
     order_id: int
@@ -118,7 +118,7 @@ class NaiveOrder:
     arrival: int = 0
     filled_quantity: int = 0
     notional: int = 0
-    tip: int | None = None
+    peak: int | None = None
     list_id: int | None = None
     client_list_id: str | None = None
     list_type: ListType | None = None
@@ -169,10 +169,10 @@ class NaiveOrder:
     @property
     def visible_quantity(self) -> int:
         """The quantity that the order shows in the book, which is the most that one trade can take."""
-        return self.leaves_quantity if self.tip is None else self.tip
+        return self.leaves_quantity if self.peak is None else self.peak
 
     @property
-    def full_tip(self) -> int | None:
+    def full_peak(self) -> int | None:
         return None if self.display_quantity is None else min(self.display_quantity, self.leaves_quantity)
 
     @property
@@ -213,14 +213,14 @@ class NaiveOrder:
     def take(self, quantity: int, price: int) -> None:
         self.filled_quantity += quantity
         self.notional += quantity * price
-        if self.tip is not None:
-            self.tip -= quantity
+        if self.peak is not None:
+            self.peak -= quantity
 
     def lower_to(self, quantity: int) -> None:
         """Lowers the quantity and keeps the priority. An iceberg gives up its hidden part first."""
         self.quantity = quantity
-        if self.tip is not None:
-            self.tip = min(self.tip, self.leaves_quantity)
+        if self.peak is not None:
+            self.peak = min(self.peak, self.leaves_quantity)
 
     def state(self) -> OrderState:
         """Returns the order's state. Fields that never change come from its command."""
@@ -399,7 +399,7 @@ class NaiveRecords(ABC):
     def close(self, order: NaiveOrder, status: OrderStatus) -> None:
         """Closes the order and removes it from its book. Beyond a limit, the oldest closed orders are forgotten."""
         order.status = status
-        order.tip = None
+        order.peak = None
         book = self.book_of(order)
         book.remove(order)
         self.show(order)

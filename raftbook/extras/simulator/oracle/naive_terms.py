@@ -39,7 +39,7 @@ from raftbook.vocabulary.types import (
     TradingStatus,
 )
 
-MOST_TIPS: Final = 100
+MOST_PEAKS: Final = 100
 SIZES: Final = {ListType.OCO: 2, ListType.OTO: 2, ListType.OTOCO: 3}
 
 
@@ -117,7 +117,7 @@ def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: Rep
     _refuse_unless_open(book)
     _refuse_bad_changes(book.instrument, order, command)
     refuse_unless(command.expire_time is None or command.expire_time > records.time, Reason.EXPIRED)
-    wanted = replace(order, tip=None, fees=records.money.fees_of(book, command.account))
+    wanted = replace(order, peak=None, fees=records.money.fees_of(book, command.account))
     _set_terms(records, book, wanted, command)
     if wanted.quantity > order.filled_quantity:
         if order.is_priced_stop and command.stop_price is not None:
@@ -276,7 +276,7 @@ def _refuse_bad_terms(
     arrives_later = order.status is not OrderStatus.OPEN
     may_wait = _could_wait(book, order)
     if order.display_quantity is not None:
-        refuse_unless(quantity <= MOST_TIPS * order.display_quantity, Reason.DISPLAY_QUANTITY_TOO_SMALL)
+        refuse_unless(quantity <= MOST_PEAKS * order.display_quantity, Reason.DISPLAY_QUANTITY_TOO_SMALL)
     refuse_unless(order.largest_notional() <= LARGEST, Reason.OUT_OF_RANGE)
     if price is not None and may_wait and not arrives_later:
         refuse_unless(book.level_quantity(order) <= LARGEST, Reason.OUT_OF_RANGE)
@@ -313,11 +313,11 @@ def refuse_beyond_limits(records: FundedRecords, orders: list[NaiveOrder]) -> No
         _refuse_beyond_allowance(records, orders)
 
 
-def refuse_more_tips(records: FundedRecords, changes: Mapping[NaiveOrder, NaiveOrder]) -> None:
+def refuse_more_peaks(records: FundedRecords, changes: Mapping[NaiveOrder, NaiveOrder]) -> None:
     """Checks a replace against the account's allowance of iceberg refreshes. `changes` maps old order to new."""
     for order, wanted in changes.items():
-        has_smaller_tip = (wanted.display_quantity or LARGEST) < (order.display_quantity or LARGEST)
-        if wanted.allowance_held > 0 and (wanted.quantity > order.quantity or has_smaller_tip):
+        has_smaller_peak = (wanted.display_quantity or LARGEST) < (order.display_quantity or LARGEST)
+        if wanted.allowance_held > 0 and (wanted.quantity > order.quantity or has_smaller_peak):
             _refuse_beyond_allowance(records, list(changes.values()))
 
 

@@ -12,7 +12,7 @@ from typing import Any, cast
 
 from msgspec.structs import replace
 
-from raftbook.cluster.node.history_client import HistoryKeeper
+from raftbook.cluster.node.history_client import HistoryClient
 from raftbook.cluster.node.log_replay import LogReplay
 from raftbook.cluster.offline.history_pages import HistoryPages
 from raftbook.cluster.offline.stored_node import StoredNode
@@ -28,8 +28,8 @@ from raftbook.records.history.worker.process import HistoryProcess
 from raftbook.state_machine import StateMachine
 
 
-class SimulatedHistory(HistoryKeeper):
-    """The production HistoryKeeper, extended to stand in for the history database's child process and its socket."""
+class SimulatedHistory(HistoryClient):
+    """The production HistoryClient, extended to stand in for the history database's child process and its socket."""
 
     def __init__(self, node: Machine, folder: Callable[[], str], pause_s: float, *parts: Any) -> None:
         super().__init__(*parts)

@@ -70,7 +70,7 @@ class Machine(ABC):
     def _forget_process(self) -> None:
         """Resets everything that belongs to one process."""
         self.is_paused = self.is_stopping = self.owes_flush = False
-        self.has_open_doors = True
+        self.is_serving = True
         self.is_blocked = False
         """Whether the event loop is blocked in a synchronous log write."""
         self.applied: list[tuple[int, bytes]] = []

@@ -42,7 +42,7 @@ from raftbook.extras.simulator.world.surroundings import Surroundings
 from raftbook.serving.service.stamping import Stamping
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import Command, SessionStep
-from raftbook.vocabulary.stamp_bytes import DoorRefusal
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL
 
 FEED_EVENTS: Final = 2_000
@@ -309,15 +309,15 @@ class SimulatedNode(Machine):
     # Calls from clients, tests and the network.
 
     def enter(
-        self, commands: Sequence[Command | DoorRefusal], origin: str | None = None, stamps: Sequence[bytes] = ()
+        self, commands: Sequence[Command | AdmissionRefusal], origin: str | None = None, stamps: Sequence[bytes] = ()
     ) -> int:
         """Submits a client's commands, and returns the first sequence number. Pass `origin` for a bulk submission."""
-        if not self.has_open_doors:
+        if not self.is_serving:
             raise BusyError("the node stops")
         encoded = self.member.encoded(commands)
         # Record what the client sent, for comparison with the log. The node may only add a `not_after`.
         sent = [
-            raw if isinstance(one, DoorRefusal) else encode_command(one, decode_command(raw).not_after)
+            raw if isinstance(one, AdmissionRefusal) else encode_command(one, decode_command(raw).not_after)
             for one, (_, raw) in zip(commands, encoded, strict=True)
         ]
         for at, stamp in enumerate(stamps):
@@ -352,12 +352,12 @@ class SimulatedNode(Machine):
     def stop(self, then: Callable[[], None] = lambda: None) -> None:
         """Stops the process as SIGTERM does. Calls `then` when it has ended cleanly."""
 
-        async def close_doors() -> None:
-            self.has_open_doors = False
+        async def close_interfaces() -> None:
+            self.is_serving = False
 
         async def shut_down() -> None:
             await self.service.shut_down(
-                close_doors, snapshot_s=self.random.choice((0.3, 7.0)), is_urgent=lambda: False
+                close_interfaces, snapshot_s=self.random.choice((0.3, 7.0)), is_urgent=lambda: False
             )
             self.note("has stopped")
             latest = self._folder.snapshots.latest()

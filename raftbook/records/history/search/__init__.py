@@ -1,4 +1,4 @@
-"""Runs the queries defined in questions.py.
+"""Runs the queries defined in lookups.py.
 
 The index (sections.py) names the blocks that have matches, so a search reads hardly any others. It yields now and then,
 so that other searches can run.

@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 from isal.isal_zlib import crc32
 
-from raftbook.records.history import retained_totals as remains
+from raftbook.records.history import retained_totals
 from raftbook.records.history.blocks import compress, items_in, read_fresh, rows_after, unpacked
 from raftbook.records.history.busts import busted_trades
 from raftbook.records.history.checksums import FRESH
@@ -68,11 +68,11 @@ def _page(
     return up_to, found
 
 
-def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
+def _packed_totals(reader: Reader, index: int) -> Steps[bytes]:
     """Returns the compressed totals and daily candles up to log index `index`. Empty if incomplete or too costly."""
     connection, extent = reader.connection, reader.extent
-    removal = remains.Removal(extent, index, busted_trades(reader.connection, reader.newest))
-    if index > extent.index or not removal.is_whole or not remains.are_whole(connection, extent):
+    removal = retained_totals.Removal(extent, index, busted_trades(reader.connection, reader.newest))
+    if index > extent.index or not removal.is_whole or not retained_totals.are_whole(connection, extent):
         return b""
     sql = "SELECT 1 FROM blocks WHERE last_index <= ? LIMIT 1 OFFSET ?"
     if connection.execute(sql, (index, _MAX_COUNTED_BLOCKS)).fetchone():
@@ -84,17 +84,19 @@ def _packed_remains(reader: Reader, index: int) -> Steps[bytes]:
             break
         yield
     with closing(sqlite3.connect(":memory:")) as scratch:
-        scratch.executescript(remains.REMAINS_TABLES)
-        remains.write_remains(scratch, remains.read_remains(connection, extent.removed_up_to))
+        scratch.executescript(retained_totals.RETAINED_TABLES)
+        retained_totals.write_retained_totals(
+            scratch, retained_totals.read_retained_totals(connection, extent.removed_up_to)
+        )
         removal.write(scratch, reader.terms)
-        return compress([msgspec.msgpack.encode(remains.read_remains(scratch, index))])
+        return compress([msgspec.msgpack.encode(retained_totals.read_retained_totals(scratch, index))])
 
 
 def find_items(reader: Reader, question: FindItems) -> Steps[Items]:
     removed, after, up_to = reader.extent.removed_up_to, question.after, question.up_to
     if question.wants_remains and (after < removed <= up_to or removed <= after == up_to):
         index = max(after, removed)
-        if packed := (yield from _packed_remains(reader, index)):
+        if packed := (yield from _packed_totals(reader, index)):
             return Items(index + 1, index, 0, compress([]), packed)
     return (yield from items_among(_pieces_after(reader.connection, after), reader.extent, question))
 

@@ -2,8 +2,8 @@
 
 confirmation.py  how much of a file belongs to this node's log
 joint_scan.py    looks for trades that are missing outside the recorded gaps
-mending.py       fills a gap, in a copy of the file
-aside.py         keeps damaged data until it is restored
+gap_fill.py       fills a gap, in a copy of the file
+quarantine.py         keeps damaged data until it is restored
 adopted.py       fills a gap from a backup that the operator supplies
 searches.py      answers queries, a step at a time
 limits.py        keeps the files within their limits

@@ -13,23 +13,23 @@ from raftbook.errors import SequenceGapError
 from raftbook.records.history.extent import Extent, Span, without
 from raftbook.records.history.items import log_index_of
 from raftbook.records.history.joints import Joints
-from raftbook.records.history.retained_totals import Remains
+from raftbook.records.history.retained_totals import RetainedTotals
 from raftbook.records.history.search.copies import page_of_items
 from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Missing
 
 
-class Mending:
+class GapFill:
     """Copies `source` into the empty store `copy`, taking the log range `gap` from peers. `gap` may be empty."""
 
-    def __init__(self, source: Store, copy: Store, gap: Span, remains: Remains | None = None) -> None:
+    def __init__(self, source: Store, copy: Store, gap: Span, remains: RetainedTotals | None = None) -> None:
         """With `remains` (totals and daily candles of deleted entries), the copy starts after those entries."""
         self._source = source
         self.copy = copy
         self.gap = gap
         """The log range to fetch from peers. It is shortened if they stop answering."""
-        copy.inherit(remains or source.read_remains())
+        copy.inherit(remains or source.read_retained_totals())
         self.inherited = Span(0, copy.index)
         self._first_gaps = without(source.extent.gaps, self.inherited)
         self._joints = Joints()

@@ -29,7 +29,7 @@ from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import PART, SMALL_READING, Items
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.report_warnings import KnownAccounts
 from raftbook.serving.service.wrong_names import meant_by
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
@@ -45,15 +45,15 @@ _FoundT = TypeVar("_FoundT")
 
 
 class AccountHandlers(Handlers):
-    def __init__(self, desk: NodeDesk) -> None:
-        super().__init__(desk)
-        self._pricing = Pricing(desk)
-        self._deposits = Deposits(desk)
+    def __init__(self, service: NodeExchangeService) -> None:
+        super().__init__(service)
+        self._pricing = Pricing(service)
+        self._deposits = Deposits(service)
 
     @read_endpoint("/v1/assets", list[documents.Asset], tag=_TAG)
     async def list_assets(self, _: Request, query: Query) -> HttpAnswer:
         """All assets, in the order in which they were added."""
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         return HttpAnswer([_text(asset) for asset in assets_of(self._reads.state).values()], log_index)
 
     @read_endpoint("/v1/balances", list[documents.Balance], query=(ACCOUNT, ASSET), tag=_TAG)
@@ -63,13 +63,13 @@ class AccountHandlers(Handlers):
         Without `account`, the answer has the balances of all accounts that the caller's key is for.
         """
         accounts, asset = caller_of(request.scope).accounts_for(query["account"]), query["asset"]
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         if accounts is not None:
             state = self._reads.state
             return HttpAnswer([text for account in accounts for text in _texts(state, account, asset)], state.index)
 
         async def read() -> HttpAnswer:
-            index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._desk.slices.yield_now)
+            index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._service.slices.yield_now)
             return HttpAnswer(Items(texts, lambda text: text), index)
 
         return Reading(SMALL_READING + 1, read)
@@ -77,7 +77,7 @@ class AccountHandlers(Handlers):
     @read_endpoint("/v1/fee-accounts", list[FeeAccount], tag=_TAG)
     async def list_fee_accounts(self, _: Request, query: Query) -> HttpAnswer:
         """The accounts that get the fees of an instrument, even of one that has ended, sorted by name."""
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         return HttpAnswer(Items(sorted(fee_accounts_of(self._reads.state)), lambda one: {"account": one}), log_index)
 
     @read_endpoint("/v1/accounts/{account}", documents.Account, query=FILTERS, tag=_TAG)
@@ -89,8 +89,8 @@ class AccountHandlers(Handlers):
         account, caller = query["account"], caller_of(request.scope)
         caller.check_account(account)
         reads, filters = self._reads, filters_of(query)
-        await settle_read(self._desk, query)
-        async with self._desk.reading(caller, size_of(reads.state, *filters)):
+        await settle_read(self._service, query)
+        async with self._service.reading(caller, size_of(reads.state, *filters)):
             state, log_index = reads.state, reads.state.index
             chosen = chosen_symbols(state, *filters)
             read = reader_of(chosen, lambda symbol: fees_of(reads.state, account, symbol))
@@ -113,7 +113,7 @@ class AccountHandlers(Handlers):
         if key and not key.is_for(account) and (advice := _name_advice(self._reads.state, account)):
             raise ProblemError(403, "forbidden", f"this key is not for the account {account}; {advice}")
         caller.check_account(account)
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         advice = _name_advice(self._reads.state, account)
         if advice and KnownAccounts(self._reads.state, caller).is_unseen(account):
             malformed("account", f"there is no account {account}; {advice}")
@@ -159,7 +159,7 @@ class AccountHandlers(Handlers):
                 "profit_note": note,
                 "settled": settled,
                 "omits_contracts": omits_contracts,
-                "ranking_open": is_ranking_open(self._desk),
+                "ranking_open": is_ranking_open(self._service),
             }
             return HttpAnswer(document, log_index)
 
@@ -174,8 +174,8 @@ def _name_advice(state: State, account: str) -> str | None:
     return f'if you mean the asset, pass asset="{name}"' if kind == "asset" else f"{name} is a {kind}; name an account"
 
 
-def is_ranking_open(desk: NodeDesk) -> bool:
-    return desk.reads.config.ranking.enabled or desk.keys is None
+def is_ranking_open(service: NodeExchangeService) -> bool:
+    return service.reads.config.ranking.enabled or service.keys is None
 
 
 def asset_in(query: Query, state: State) -> str:
@@ -189,12 +189,12 @@ def asset_in(query: Query, state: State) -> str:
 class Pricing:
     """Keeps a cache of medians up to date, in slices. `assets` are those that need a price; None means all."""
 
-    def __init__(self, desk: NodeDesk) -> None:
-        self._desk, self._medians, self._index = desk, Medians(), -1
+    def __init__(self, service: NodeExchangeService) -> None:
+        self._service, self._medians, self._index = service, Medians(), -1
 
     async def prepare(self, asset: str, assets: Collection[str] | None) -> None:
         """Computes the medians that `prices` will need. It yields to the loop after each one."""
-        reads, medians = self._desk.reads, self._medians
+        reads, medians = self._service.reads, self._medians
         self._follow()
         await self._compute([*live_contracts(reads.state), *medians.unrouted(reads.state, asset)])
         routes = medians.likely_routes(reads.state, asset, assets)
@@ -202,20 +202,20 @@ class Pricing:
 
     async def keep_up(self) -> None:
         """Yields to the loop, and then computes the medians that have changed meanwhile."""
-        await self._desk.slices.yield_now()
+        await self._service.slices.yield_now()
         for symbol in self._follow():
-            self._medians.refresh(self._desk.reads.state, symbol)
+            self._medians.refresh(self._service.reads.state, symbol)
 
     def prices(self, asset: str, assets: Collection[str] | None, named: Mapping[str, int]) -> Prices:
         """Returns the current prices in `asset`. The `named` prices, by symbol, replace the medians."""
         self._follow()
-        state, medians = self._desk.reads.state, self._medians
+        state, medians = self._service.reads.state, self._medians
         if named:
             return Prices(state, asset, lambda _, one: named[one] if one in named else medians.of(state, one))
         return medians.prices(state, asset, assets)
 
     def _follow(self) -> Iterable[str]:
-        feed = self._desk.reads.feed
+        feed = self._service.reads.feed
         entries, self._index = feed.entries_after(self._index), feed.index
         touched = {one.symbol: one.phase for entry in entries or () for one in entry.result.touched}
         self._medians.notice(feed, None if entries is None else touched)
@@ -223,8 +223,8 @@ class Pricing:
 
     async def _compute(self, symbols: list[str]) -> None:
         for count, symbol in enumerate(symbols, 1):
-            if self._medians.refresh(self._desk.reads.state, symbol) or count % PART == 0:
-                await self._desk.slices.yield_now()
+            if self._medians.refresh(self._service.reads.state, symbol) or count % PART == 0:
+                await self._service.slices.yield_now()
 
 
 async def balances_of_all(

@@ -33,7 +33,7 @@ from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.node import Node
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.types import Role
 
 _TAG: Final = "Cluster"
@@ -63,12 +63,12 @@ _HOSTS: Final = Parameter(
 
 
 class ClusterHandlers(Handlers):
-    """Handlers for requests about the node itself. So they use the node directly, and not only its desk."""
+    """Handlers for requests about the node itself. So they use the node directly, and not only its service."""
 
-    def __init__(self, desk: NodeDesk, service: Node) -> None:
-        super().__init__(desk)
-        self._service = service
-        self._proxies = TrustedProxies(service.config.security.trusted_proxies)
+    def __init__(self, service: NodeExchangeService, node_service: Node) -> None:
+        super().__init__(service)
+        self._node_service = node_service
+        self._proxies = TrustedProxies(node_service.config.security.trusted_proxies)
 
     @read_endpoint("/v1/cluster", documents.Cluster, tag=_TAG, is_for_joining=True)
     async def cluster(self, request: Request, query: Query) -> HttpAnswer:
@@ -77,8 +77,8 @@ class ClusterHandlers(Handlers):
         `lag` is how many committed entries a node still has to apply. If a node does not answer, its figures are the
         last ones known, and its `role` is null. Each `digest` is null unless the key is for all accounts.
         """
-        log_index = await settle_read(self._desk, query)
-        return HttpAnswer(cluster_document(self._service, sees_all=caller_of(request.scope).sees_all), log_index)
+        log_index = await settle_read(self._service, query)
+        return HttpAnswer(cluster_document(self._node_service, sees_all=caller_of(request.scope).sees_all), log_index)
 
     @Endpoint("GET", "/v1/cluster/configured-limits", (list[answers.ConfiguredLimits],), _TAG, role=Role.ADMIN)
     async def configured_limits(self, _: Request, __: Query) -> HttpAnswer:
@@ -87,7 +87,7 @@ class ClusterHandlers(Handlers):
         The venue's limits include their defaults. Other limits may be in force, since commands can change them.
         `raftbook cluster upgrade` applies the configured limits that were never set.
         """
-        commands = map(command_to_json, self._service.config.founding_limits)
+        commands = map(command_to_json, self._node_service.config.founding_limits)
         return HttpAnswer([{name: value for name, value in one.items() if name != "op"} for one in commands], None)
 
     @Endpoint(
@@ -105,16 +105,16 @@ class ClusterHandlers(Handlers):
         If `node_id` already leads, nothing changes. After `outcome_unknown`, GET /v1/cluster shows the leader.
         """
         await check_no_body(request)
-        self._desk.check_not_draining()
+        self._service.check_not_draining()
         successor = query["node_id"]
-        if successor is not None and successor == self._service.status().leader:
+        if successor is not None and successor == self._node_service.status().leader:
             # Confirm the leader first, since this node may have missed an election.
-            await self._desk.catch_up(0, is_linearizable=True, wait_s=TRANSFER_WAIT_S)
-            if successor == self._service.status().leader:
+            await self._service.catch_up(0, is_linearizable=True, wait_s=TRANSFER_WAIT_S)
+            if successor == self._node_service.status().leader:
                 return HttpAnswer({"leader": successor}, None)
         caller_of(request.scope).check_current()  # The key may have been revoked meanwhile.
         try:
-            return HttpAnswer({"leader": await self._service.transfer_leader(successor)}, None)
+            return HttpAnswer({"leader": await self._node_service.transfer_leader(successor)}, None)
         except TransferRefusedError as error:
             raise ProblemError(409, error.code, str(error)) from error
 
@@ -131,16 +131,16 @@ class ClusterHandlers(Handlers):
         caller, digest_at = caller_of(request.scope), query["digest_at"]
         if digest_at is not None or query["state_digest"] in TRUE:
             caller.check_sees_digests()
-        log_index = await settle_read(self._desk, query)
-        state = self._service.state
-        document = self._service.status()._asdict()
-        document |= {"cluster_id": self._service.cluster_id, **_conflicts(self._service)}
+        log_index = await settle_read(self._service, query)
+        state = self._node_service.state
+        document = self._node_service.status()._asdict()
+        document |= {"cluster_id": self._node_service.cluster_id, **_conflicts(self._node_service)}
         if not caller.sees_all:
             document["digest"] = None
         if digest_at is not None:
             document["digest_at"] = {"index": digest_at, "digest": state.digest_at(digest_at)}
         if query["state_digest"] in TRUE:
-            index, digest = await self._service.state_digest()
+            index, digest = await self._node_service.state_digest()
             document["state_digest"] = {"index": index, "digest": digest}
         return HttpAnswer(document, log_index)
 
@@ -159,7 +159,7 @@ class ClusterHandlers(Handlers):
         `requests_last_minute` counts a key's requests at this node as the rate limit does, but also without a limit,
         and also refused ones. An HTTP request is not counted if it is refused before its key is verified.
         """
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         keys, counts = list(api_keys_of(self._reads.state).values()), caller_of(request.scope).rules.recent.by_key()
         listed = Items(keys, lambda key: {**record_to_json(key), "requests_last_minute": counts[key.key_id]})
         return HttpAnswer(listed, log_index)
@@ -176,12 +176,12 @@ class ClusterHandlers(Handlers):
 
         A node returns the secret only in the first minute after the key was created, so ask at once.
         """
-        log_index = await settle_read(self._desk, query)
-        master = self._desk.hmac_master
+        log_index = await settle_read(self._service, query)
+        master = self._service.hmac_master
         record = api_keys_of(self._reads.state).get(query["key_id"])
         if master is None:
             reason = "this node has no hmac_master_file in [security]"
-        elif record is None or self._service.log_time_now - record.created_at > TELLS_SECRET_NS:
+        elif record is None or self._node_service.log_time_now - record.created_at > TELLS_SECRET_NS:
             reason = "it is told in the first minute after the key was created; create another key"
         else:
             return HttpAnswer({"hmac_secret": secret_of(master, record)}, log_index)
@@ -200,8 +200,8 @@ class ClusterHandlers(Handlers):
         """
         is_check = header_of(request.scope, DRAINING) == "404" and "X-Forwarded-For" not in request.headers
         if is_check and self._proxies.may_check(request.client.host if request.client else ""):
-            self._desk.proxy_checked_at = asyncio.get_running_loop().time()
-            if self._desk.is_leaving:
+            self._service.proxy_checked_at = asyncio.get_running_loop().time()
+            if self._service.is_leaving:
                 raise ProblemError(404, "draining", draining_problem().detail)
 
     @Endpoint(
@@ -215,13 +215,13 @@ class ClusterHandlers(Handlers):
     )
     async def ready(self, request: Request, query: Query) -> HttpAnswer:
         """Succeeds if the node has caught up with the leader; with `?noleader`, also if there is no leader."""
-        service = self._service
+        node_service = self._node_service
         self._hear_proxy(request)
-        self._desk.check_not_draining()
-        if self._desk.is_leaving:
+        self._service.check_not_draining()
+        if self._service.is_leaving:
             raise draining_problem()
-        leader = service.status().leader
-        if service.ready or (leader is None and query["noleader"] in TRUE):
+        leader = node_service.status().leader
+        if node_service.ready or (leader is None and query["noleader"] in TRUE):
             return HttpAnswer({"status": "ready", "leader": leader}, None)
         code, detail = "not_caught_up", "the node is catching up with the leader; use another node, or try again soon"
         if leader is None:
@@ -230,7 +230,7 @@ class ClusterHandlers(Handlers):
                 "the node knows of no leader, so it cannot execute commands; check that a majority of the nodes is "
                 "running"
             )
-        elif service.storage_full:
+        elif node_service.storage_full:
             detail = "the disk of the node is full, so it gets no entries; use another node, and free some space"
         raise ProblemError(503, code, detail, retry_after_s=1.0)
 
@@ -239,8 +239,8 @@ class ClusterHandlers(Handlers):
     @read_endpoint("/v1/cluster/invitation", Invitation, tag=_TAG, role=Role.ADMIN, is_for_joining=True)
     async def invitation(self, _: Request, query: Query) -> HttpAnswer:
         """What a machine needs to join the cluster: a free id, a configuration and the CA's certificate."""
-        log_index = await settle_read(self._desk, query)
-        return HttpAnswer(asdict(invitation(self._service.config, self._service.cluster.nodes)), log_index)
+        log_index = await settle_read(self._service, query)
+        return HttpAnswer(asdict(invitation(self._node_service.config, self._node_service.cluster.nodes)), log_index)
 
     @read_endpoint(
         "/v1/cluster/nodes/{node_id}/certificate",
@@ -256,12 +256,12 @@ class ClusterHandlers(Handlers):
 
         Only a node with `ca_key_file` in its configuration can do so.
         """
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         hosts = query["hosts"].split(",") if "hosts" in query else []
         if hosts:
             # Only an admin key may choose the certificate's host names. A join token may not.
             caller_of(request.scope).check_role(Role.ADMIN)
-        config, nodes = self._service.config, self._service.cluster.nodes
+        config, nodes = self._node_service.config, self._node_service.cluster.nodes
         node_id = request.path_params["node_id"]
         if not config.security.ca_key_file:
             detail = "this node does not have the CA's key; ask a node with ca_key_file in its configuration"
@@ -278,9 +278,9 @@ class ClusterHandlers(Handlers):
         return HttpAnswer({"certificate": certificate}, log_index)
 
 
-def cluster_document(service: Node, *, sees_all: bool) -> dict[str, Any]:
+def cluster_document(node_service: Node, *, sees_all: bool) -> dict[str, Any]:
     """Builds the answer to GET /v1/cluster."""
-    peers = service.cluster.statuses()
+    peers = node_service.cluster.statuses()
     committed = max((peer.commit_index for peer in peers if peer.commit_index is not None), default=0)
     nodes = [
         {
@@ -291,24 +291,27 @@ def cluster_document(service: Node, *, sees_all: bool) -> dict[str, Any]:
         }
         for peer in peers
     ]
-    count, connected, with_lost_reports = session_counts(service.state)
+    count, connected, with_lost_reports = session_counts(node_service.state)
     sessions = {"count": count, "connected": connected, "with_lost_reports": with_lost_reports}
-    limits = venue_limits_of(service.state)
+    limits = venue_limits_of(node_service.state)
     return {
-        "name": service.config.cluster.name,
-        "id": service.cluster_id,
-        "leader": service.status().leader,
-        "quorum": service.cluster.reaches_majority,
-        "feature_level": feature_level_of(service.state),
+        "name": node_service.config.cluster.name,
+        "id": node_service.cluster_id,
+        "leader": node_service.status().leader,
+        "quorum": node_service.cluster.reaches_majority,
+        "feature_level": feature_level_of(node_service.state),
         "account_limits": {"max_open_orders": limits.max_open_orders, "allowance": limits.allowance},
-        "voters": service.cluster.voters,
-        **({"next_vote": service.cluster.next_vote} if service.cluster.next_vote else {}),
-        **_conflicts(service),
-        **({"fix_sessions": sessions} if count or service.config.fix.enabled else {}),
+        "voters": node_service.cluster.voters,
+        **({"next_vote": node_service.cluster.next_vote} if node_service.cluster.next_vote else {}),
+        **_conflicts(node_service),
+        **({"fix_sessions": sessions} if count or node_service.config.fix.enabled else {}),
         **({} if sees_all else {"digests_hidden": True}),
         "nodes": nodes,
     }
 
 
-def _conflicts(service: Node) -> dict[str, object]:
-    return {"kept_out": dict(service.cluster.kept_out), "different_settings": dict(service.cluster.different_settings)}
+def _conflicts(node_service: Node) -> dict[str, object]:
+    return {
+        "kept_out": dict(node_service.cluster.kept_out),
+        "different_settings": dict(node_service.cluster.different_settings),
+    }

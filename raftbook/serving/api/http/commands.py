@@ -35,7 +35,7 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.disclosure import ReportWriter
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.report_warnings import ReportWarnings
 from raftbook.serving.service.stamping import with_refusals
 from raftbook.serving.service.wrong_names import checked_cancel
@@ -453,24 +453,24 @@ COMMAND_ENDPOINTS: Final = (
 )
 
 
-def command_routes(desk: NodeDesk) -> list[EndpointRoute]:
-    many = partial(_submit_many, desk)
+def command_routes(service: NodeExchangeService) -> list[EndpointRoute]:
+    many = partial(_submit_many, service)
     return [
-        EndpointRoute(declared, many if declared.command == MANY else partial(_submit, desk, str(declared.command)))
+        EndpointRoute(declared, many if declared.command == MANY else partial(_submit, service, str(declared.command)))
         for declared in COMMAND_ENDPOINTS
     ]
 
 
-async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> HttpAnswer | Response:
+async def _submit(service: NodeExchangeService, op: str, request: Request, query: Query) -> HttpAnswer | Response:
     """Submits one command. Answers 200 with the report if it was accepted; otherwise see `answer_to_unaccepted`."""
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    command = desk.completed(caller, await read_command(request, query, op, desk, MissingIds(request).at(0)))
+    command = service.completed(caller, await read_command(request, query, op, service, MissingIds(request).at(0)))
     if op == "correct_trade":
-        command = await desk.with_trade_terms(caller, command)
-    warnings = ReportWarnings(desk.reads, caller, [command])
-    (report,) = await desk.submit(caller, [command], wait_s, warnings.look_at_receivers)
-    log_index, writer = desk.reads.state.index, desk.writer(caller)
-    if (report := checked_cancel(desk.reads.state, caller, command, report)).refusal is not None:
+        command = await service.with_trade_terms(caller, command)
+    warnings = ReportWarnings(service.reads, caller, [command])
+    (report,) = await service.submit(caller, [command], wait_s, warnings.look_at_receivers)
+    log_index, writer = service.reads.state.index, service.writer(caller)
+    if (report := checked_cancel(service.reads.state, caller, command, report)).refusal is not None:
         raise InvalidCommandError(report.refusal.detail, report.refusal.field)
     warning = warnings.of([report]).get(0)
     if report.execution is not None and report.execution.accepted:
@@ -478,18 +478,18 @@ async def _submit(desk: NodeDesk, op: str, request: Request, query: Query) -> Ht
     return answer_to_unaccepted(_warned(writer, report, warning), log_index, wait_s)
 
 
-async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> HttpAnswer:
+async def _submit_many(service: NodeExchangeService, request: Request, query: Query) -> HttpAnswer:
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
     stamp, ids = read_stamp(query["stamp"]), MissingIds(request)
     allowed: Sequence[Submission]
-    commands = await read_array(request, desk.limits, command_reader(desk, caller, ids.at))
-    allowed, errors = await desk.sort_out(caller, commands)
+    commands = await read_array(request, service.limits, command_reader(service, caller, ids.at))
+    allowed, errors = await service.sort_out(caller, commands)
     if stamp is not None:
         allowed, errors = with_refusals(caller, allowed, errors), {}
-    warnings = ReportWarnings(desk.reads, caller, allowed)
-    reports = await desk.submit(caller, allowed, wait_s, warnings.look_at_receivers, stamp) if allowed else ()
-    writer = desk.writer(caller)
-    reports = [checked_cancel(desk.reads.state, caller, *both) for both in zip(allowed, reports, strict=True)]
+    warnings = ReportWarnings(service.reads, caller, allowed)
+    reports = await service.submit(caller, allowed, wait_s, warnings.look_at_receivers, stamp) if allowed else ()
+    writer = service.writer(caller)
+    reports = [checked_cancel(service.reads.state, caller, *both) for both in zip(allowed, reports, strict=True)]
     told: list[execution.Report | Json | Callable[[], Json]] = [*reports]
     for place, warning in warnings.of(reports).items():
         # Build this report later, when its part of the answer is encoded.
@@ -497,7 +497,7 @@ async def _submit_many(desk: NodeDesk, request: Request, query: Query) -> HttpAn
     for place, error in errors.items():  # The positions are ascending, so each error lands at its original position.
         told.insert(place, refused_report(error))
     documents = Items(told, lambda one: one() if callable(one) else writer.document(one))
-    return HttpAnswer(documents, desk.reads.state.index, status_of(reports))
+    return HttpAnswer(documents, service.reads.state.index, status_of(reports))
 
 
 def _warned(writer: ReportWriter, report: execution.Report, warning: str | None) -> Json:

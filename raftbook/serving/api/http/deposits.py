@@ -12,7 +12,7 @@ from raftbook.queries.venue import last_move_of, transfers_of
 from raftbook.records.history.lookups import FindCameIn, Totals
 from raftbook.records.history.money.sums import came_in_by_account, parts_of
 from raftbook.serving.server.formats.slices import LARGEST_COPY
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.types import TransferType, fine_units
 
 WAIT_S: Final = 0.25
@@ -24,15 +24,15 @@ _PART_BYTES: Final = 1 << 16
 CameIn = dict[str, dict[str, int]]
 
 
-async def came_in_at(desk: NodeDesk, log_index: int, timeout_s: float) -> CameIn | None:
+async def came_in_at(service: NodeExchangeService, log_index: int, timeout_s: float) -> CameIn | None:
     """Returns all accounts' net deposits and transfers by asset, or None if the history is incomplete."""
-    totals = await desk.reads.history.ask(FindCameIn(log_index), Totals, timeout_s=timeout_s)
+    totals = await service.reads.history.ask(FindCameIn(log_index), Totals, timeout_s=timeout_s)
     if totals.row is None:
         return None
     found: CameIn = {}
     for part in parts_of(totals.row, _PART_BYTES):
         came_in_by_account(part, found)
-        await desk.slices.yield_now()
+        await service.slices.yield_now()
     return found
 
 
@@ -43,8 +43,8 @@ class Deposits:
     transfers without a read, and below feature level 4 after each transfer. Readers share one query.
     """
 
-    def __init__(self, desk: NodeDesk) -> None:
-        self._desk = desk
+    def __init__(self, service: NodeExchangeService) -> None:
+        self._service = service
         self._last_move: object = None
         self._later: dict[str, Counter[str]] = defaultdict(Counter)
         self._newest: object = None
@@ -65,7 +65,7 @@ class Deposits:
         return found
 
     def _update(self) -> asyncio.Task[CameIn | None]:
-        state, query, now = self._desk.reads.state, self._query, asyncio.get_running_loop().time()
+        state, query, now = self._service.reads.state, self._query, asyncio.get_running_loop().time()
         has_failed = query is not None and query.done() and query.result() is None
         if (
             query is None
@@ -80,7 +80,7 @@ class Deposits:
 
     def _add_later(self) -> bool:
         """Adds the transfers since the last read, newest first. Returns whether it found all of them."""
-        for one in islice(reversed(transfers_of(self._desk.reads.state) or ()), LARGEST_COPY):
+        for one in islice(reversed(transfers_of(self._service.reads.state) or ()), LARGEST_COPY):
             if one is self._newest:
                 return True
             if one.reason is None:
@@ -92,6 +92,6 @@ class Deposits:
 
     async def _ask(self, log_index: int) -> CameIn | None:
         try:
-            return await came_in_at(self._desk, log_index, RETRY_S)
+            return await came_in_at(self._service, log_index, RETRY_S)
         except NotReadyError:
             return None

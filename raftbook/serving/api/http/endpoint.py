@@ -29,8 +29,8 @@ from raftbook.serving.server.formats.media_types import CBOR, JSON, accepted_med
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER, malformed
 from raftbook.serving.server.formats.responses import response_of, streamed_response
 from raftbook.serving.server.formats.slices import pieces_of
-from raftbook.serving.service.http_callers import caller_of, desk_of, keep_caller
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.http_callers import caller_of, keep_caller, service_of
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.types import Role
 
 MANY: Final = "commands"
@@ -126,7 +126,7 @@ class EndpointRoute(Route):
                 return await _response(request, result, media_type)
             if isinstance(result, Copy):
                 return await _copied(request, result, media_type)
-            async with desk_of(request.scope).reading(caller_of(request.scope), result.size):
+            async with service_of(request.scope).reading(caller_of(request.scope), result.size):
                 return await _response(request, await result.read(), media_type)
 
         super().__init__(declared.path, answer, methods=[declared.method])
@@ -137,14 +137,14 @@ class EndpointRoute(Route):
 
 async def _let_in(request: Request, declared: Endpoint) -> None:
     """Signs the caller in and checks its role, if the endpoint needs a key. The handler checks the accounts."""
-    desk = desk_of(request.scope)
-    if desk.keys is None or declared.role is None:
+    service = service_of(request.scope)
+    if service.keys is None or declared.role is None:
         return
     caller, token = caller_of(request.scope), token_of(request.headers)
     if declared.is_for_joining and token is not None and token.startswith(JOIN_PREFIX):
-        keep_caller(request.scope, desk.keys.joining(caller, token))
+        keep_caller(request.scope, service.keys.joining(caller, token))
         return
-    record = await key_in_headers(desk.keys, request, desk.limits.max_body_bytes)
+    record = await key_in_headers(service.keys, request, service.limits.max_body_bytes)
     if record is None:
         raise unauthenticated(
             "this server requires an API key: send a read key as `Authorization: Bearer rb_read_…`, or sign the "
@@ -167,14 +167,14 @@ async def check_no_body(request: Request) -> None:
 
 async def _response(request: Request, answer: HttpAnswer, media_type: str) -> Response:
     headers = {"Vary": "Accept", **answer.headers}
-    desk, caller = desk_of(request.scope), caller_of(request.scope)
+    service, caller = service_of(request.scope), caller_of(request.scope)
     if answer.log_index is not None:
         headers[LOG_INDEX_HEADER] = str(answer.log_index)
-        desk.note_answer(caller)
+        service.note_answer(caller)
     if has_parts(answer.document):
-        pieces = sliced_pieces(answer.document, media_type, desk.slices)
+        pieces = sliced_pieces(answer.document, media_type, service.slices)
         return await streamed_response(pieces, media_type, headers, caller.check_current)
-    body = await desk.encoded(caller, answer.document, media_type)
+    body = await service.encoded(caller, answer.document, media_type)
     return response_of(body, answer.status, media_type, headers)
 
 
@@ -188,16 +188,16 @@ async def _copied(request: Request, copy: Copy, media_type: str) -> Response:
         headers[LOG_INDEX_HEADER] = str(copy.log_index())
         return pieces()
 
-    body = await desk_of(request.scope).slices.pieces(caller.name, copy.size, begin)
-    desk_of(request.scope).note_answer(caller)
+    body = await service_of(request.scope).slices.pieces(caller.name, copy.size, begin)
+    service_of(request.scope).note_answer(caller)
     caller.check_current()  # The key may have been revoked meanwhile.
     return response_of(body, 200, media_type, headers)
 
 
 class Handlers:
-    def __init__(self, desk: NodeDesk) -> None:
-        self._desk = desk
-        self._reads = desk.reads
+    def __init__(self, service: NodeExchangeService) -> None:
+        self._service = service
+        self._reads = service.reads
 
 
 def read_endpoint(

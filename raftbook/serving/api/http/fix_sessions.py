@@ -49,7 +49,7 @@ class FixSessionHandlers(Handlers):
         Without `account`, the answer has the sessions of all accounts that the caller's key is for.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         sessions = sorted(sessions_of(self._reads.state, accounts), key=self._names)
         return HttpAnswer(Items(sessions, self._document), log_index)
 
@@ -82,8 +82,10 @@ class FixSessionHandlers(Handlers):
 
     async def _control(self, request: Request, query: Query, action: SessionAction) -> HttpAnswer:
         await check_no_body(request)
-        self._desk.check_not_draining()
-        await self._desk.catch_up(None, is_linearizable=True, wait_s=READ_WAIT_S)  # The checks need the latest state.
+        self._service.check_not_draining()
+        await self._service.catch_up(
+            None, is_linearizable=True, wait_s=READ_WAIT_S
+        )  # The checks need the latest state.
         session = self._find(query["sender"], query["target"])
         name = " ".join(self._names(session))
         if action is SessionAction.END and session.node is None:
@@ -92,7 +94,7 @@ class FixSessionHandlers(Handlers):
         if refuses_loss and (risks := _risks(self._reads.state, session, action)):
             detail = f"the client of {name} could miss reports: {'; '.join(risks)}. Nothing was done"
             raise ProblemError(409, "reports_at_risk", f"{detail}. To {action.label} it anyway, set accept_report_loss")
-        await self._desk.control_session(
+        await self._service.control_session(
             caller_of(request.scope), session.session_id, action, refuses_loss=refuses_loss
         )
         state = self._reads.state

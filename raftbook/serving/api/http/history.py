@@ -53,7 +53,7 @@ from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.order_pasts import holdings_of
 from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
@@ -102,7 +102,7 @@ _What = Literal["trades", "fills", "orders", "transfers", "settlements"]
 
 
 async def answer_from_history(
-    desk: NodeDesk,
+    service: NodeExchangeService,
     query: Query,
     what: _What,
     write: Callable[[FoundItem], object],
@@ -110,8 +110,8 @@ async def answer_from_history(
 ) -> HttpAnswer:
     """Returns one page of history items that match `conditions` and the request's `symbol`, `order_id` and PAGE."""
     question = _question(query, what, **conditions)
-    log_index = await _settle_page(desk, query, question)
-    page = await desk.reads.history.ask(question, Page, timeout_s=query["wait_s"])
+    log_index = await _settle_page(service, query, question)
+    page = await service.reads.history.ask(question, Page, timeout_s=query["wait_s"])
     return HttpAnswer(Items(page.answers, write), log_index, headers=_headers_of(page))
 
 
@@ -130,12 +130,12 @@ def _question(query: Query, what: _What, **conditions: Any) -> Find:
     )
 
 
-async def _settle_page(desk: NodeDesk, query: Query, page: Find) -> int:
+async def _settle_page(service: NodeExchangeService, query: Query, page: Find) -> int:
     """Like `settle_read`, but also waits for the cursor's log index.
 
     The cursor may come from a node that is ahead of this one. Without the wait, the page could skip items.
     """
-    return await settle_read(desk, query, least_index=0 if page.cursor is None else page.cursor[0])
+    return await settle_read(service, query, least_index=0 if page.cursor is None else page.cursor[0])
 
 
 def _headers_of(page: Page | Lines) -> dict[str, str]:
@@ -210,7 +210,7 @@ class HistoryHandlers(Handlers):
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
         return await answer_from_history(
-            self._desk, query, "fills", partial(fill_document, reads=self._reads), accounts=accounts
+            self._service, query, "fills", partial(fill_document, reads=self._reads), accounts=accounts
         )
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
@@ -218,7 +218,7 @@ class HistoryHandlers(Handlers):
         """The trades of one instrument, or of all. Each fee has the name of its asset."""
         caller = caller_of(request.scope)
         return await answer_from_history(
-            self._desk,
+            self._service,
             query,
             "trades",
             lambda answer: trade_document(self._with_fee_assets(answer.item), self._reads, caller),
@@ -239,7 +239,7 @@ class HistoryHandlers(Handlers):
         Without `account`, the answer has the transfers of all accounts that the caller's key is for.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(self._desk, query, "transfers", _event_document, accounts=accounts)
+        return await answer_from_history(self._service, query, "transfers", _event_document, accounts=accounts)
 
     @read_endpoint("/v1/settlements", list[PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_settlements(self, request: Request, query: Query) -> HttpAnswer:
@@ -251,7 +251,7 @@ class HistoryHandlers(Handlers):
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
         write = partial(_settlement_document, reads=self._reads)
-        return await answer_from_history(self._desk, query, "settlements", write, accounts=accounts)
+        return await answer_from_history(self._service, query, "settlements", write, accounts=accounts)
 
     @read_endpoint(
         "/v1/ledger", list[documents.LedgerLine], query=(OF_ACCOUNT, ASSET, *PAGE), tag=_TAG, headers=HEADERS
@@ -266,7 +266,7 @@ class HistoryHandlers(Handlers):
         if accounts is None or len(accounts) != 1:
             malformed("account", "missing; a ledger is that of one account, so name it")
         paging = _question(query, "transfers")
-        log_index = await _settle_page(self._desk, query, paging)
+        log_index = await _settle_page(self._service, query, paging)
         account, asset = accounts[0], query["asset"]
         question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
@@ -285,8 +285,8 @@ class HistoryHandlers(Handlers):
         first, passed, *last = map(int, (query["cursor"] or "1-0-0-0").split("-"))
         if reads.state.index < (least_index := first if passed else first - 1):
             # Only the majority can tell a node that lags from a log that a restore has made shorter.
-            await self._desk.catch_up(None, is_linearizable=True, wait_s=query["wait_s"])
-        if (log_index := await settle_read(self._desk, query)) < least_index:
+            await self._service.catch_up(None, is_linearizable=True, wait_s=query["wait_s"])
+        if (log_index := await settle_read(self._service, query)) < least_index:
             raise _other_history()
         question = FindStretch((first, passed), Place(*last), log_index, accounts, STRETCH_ITEMS)
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
@@ -319,7 +319,7 @@ class HistoryHandlers(Handlers):
         """
         if query["checksum_from"] is not None:
             caller_of(request.scope).check_sees_digests()
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         history, first, wait_s = self._reads.history, query["checksum_from"], query["wait_s"]
         extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
         document: Json = {

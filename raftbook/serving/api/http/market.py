@@ -50,7 +50,7 @@ from raftbook.serving.server.formats.long_lists import Parts, Rows
 from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.archived_trades import latest_trades
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.state_machine import StateMachine
 from raftbook.time_zones import has_other_offsets
 from raftbook.vocabulary.records import Instrument
@@ -109,7 +109,7 @@ class MarketHandlers(Handlers):
         If the instrument is not trading, the book has its `status`. During an auction it also has the `indication`, and
         the sides may cross.
         """
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         return read_book(lambda: self._reads.state, query)
 
     @read_endpoint(
@@ -126,7 +126,7 @@ class MarketHandlers(Handlers):
         """
         symbol, first = query["symbol"], query["from_trade_id"]
         caller = caller_of(request.scope)
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         state = self._reads.state
         kept, is_all = kept_trades(state, symbol)
         if first is not None and not is_all and (not kept or trade_id_of(kept[0]) > first):
@@ -145,8 +145,8 @@ class MarketHandlers(Handlers):
     async def list_instruments(self, request: Request, query: Query) -> HttpAnswer:
         """The instruments, in the order in which they were added. One that has ended stays while it has positions."""
         reads, filters = self._reads, filters_of(query, default=None if query["all"] in TRUE else 0)
-        await settle_read(self._desk, query)
-        async with self._desk.reading(caller_of(request.scope), size_of(reads.state, *filters)):
+        await settle_read(self._service, query)
+        async with self._service.reading(caller_of(request.scope), size_of(reads.state, *filters)):
             chosen, now = chosen_symbols(reads.state, *filters), reads.log_time_now
             read = reader_of(chosen, lambda symbol: listing_of(reads.state, symbol, now))
             return HttpAnswer(Parts.of(chosen.names, lambda symbol: read(symbol)()), reads.state.index)
@@ -157,8 +157,8 @@ class MarketHandlers(Handlers):
 
         `/v1/needs` lists them too, along with problems of nodes.
         """
-        await settle_read(self._desk, query)
-        return with_needs_of_markets(self._desk, [])
+        await settle_read(self._service, query)
+        return with_needs_of_markets(self._service, [])
 
     @read_endpoint(
         "/v1/candles", documents.Candles, query=(SYMBOL._replace(required=True), _INTERVAL, _BEFORE, _CANDLES), tag=_TAG
@@ -174,7 +174,7 @@ class MarketHandlers(Handlers):
         An interval without a trade has no candle. For earlier candles, pass the `start` of the first one as `to_time`.
         """
         symbol, interval = query["symbol"], query["interval"]
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         instrument = instruments_of(self._reads.state)[symbol]
         question = FindCandles(symbol, interval, query["limit"], query["to_time"])
         found = await self._reads.history.ask(question, Candles, timeout_s=query["wait_s"])
@@ -189,13 +189,13 @@ class MarketHandlers(Handlers):
         The figures of the day, and of the last 24 hours, are missing while the history of the node is behind.
         """
         reads, (named, ended) = self._reads, filters_of(query)
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         current, early = chosen_symbols(reads.state, named, 0).current, dict[str, Ticker]()
         days = await self._days(current, DAYS_TIMEOUT_S)
         # All rows are of one log index. To keep that step short, read them in parts first.
-        async for part in self._desk.slices.parts(current):
+        async for part in self._service.slices.parts(current):
             early |= {symbol: ticker_of(reads.state, symbol) for symbol in part}
-        async with self._desk.reading(caller_of(request.scope), size_of(reads.state, named, ended)):
+        async with self._service.reading(caller_of(request.scope), size_of(reads.state, named, ended)):
             state = reads.state
             chosen, progress = chosen_symbols(state, named, ended), progress_of(state)
             read = reader_of(chosen, lambda symbol: ticker_of(reads.state, symbol, early.get(symbol)))
@@ -224,7 +224,7 @@ class MarketHandlers(Handlers):
         time, days = progress_of(self._reads.state).time, dict[str, Sequence[Candle | None]]()
         try:
             # Ask in parts, since the loop decodes each answer at once.
-            async for part in self._desk.slices.parts(symbols):
+            async for part in self._service.slices.parts(symbols):
                 days |= (await self._reads.history.ask(FindDays(tuple(part), time), Days, timeout_s=timeout_s)).days
         except NotReadyError:
             return None
@@ -268,12 +268,14 @@ def _ticker(instrument: Instrument, ticker: Ticker, days: Sequence[Candle | None
     return json
 
 
-async def needs_of_markets(desk: NodeDesk, pause: Callable[[], Awaitable[object]]) -> list[dict[str, str]]:
+async def needs_of_markets(
+    service: NodeExchangeService, pause: Callable[[], Awaitable[object]]
+) -> list[dict[str, str]]:
     """Returns the operator's alerts for all current instruments, as of the call.
 
     It awaits `pause` after every _SLICE_LISTINGS instruments, so that other work can run.
     """
-    state, now, needs = desk.reads.state, desk.reads.log_time_now, list[dict[str, str]]()
+    state, now, needs = service.reads.state, service.reads.log_time_now, list[dict[str, str]]()
     listed = [(listing_of(state, symbol, now), schedule_of(state, symbol)) for symbol in current_symbols(state)]
     for count, (write, schedule) in enumerate(listed, 1):
         needs += needs_of(write(), now, has_other_offsets=schedule is not None and has_other_offsets(schedule, now))
@@ -282,11 +284,13 @@ async def needs_of_markets(desk: NodeDesk, pause: Callable[[], Awaitable[object]
     return once_for_a_question(needs)
 
 
-def with_needs_of_markets(desk: NodeDesk, first: list[dict[str, str]]) -> Reading:
+def with_needs_of_markets(service: NodeExchangeService, first: list[dict[str, str]]) -> Reading:
     """Returns a Reading that lists the operator's alerts in `first`, followed by those of all instruments."""
 
     async def read() -> HttpAnswer:
-        log_index = desk.reads.state.index
-        return HttpAnswer(Items(first + await needs_of_markets(desk, desk.slices.yield_now), lambda x: x), log_index)
+        log_index = service.reads.state.index
+        return HttpAnswer(
+            Items(first + await needs_of_markets(service, service.slices.yield_now), lambda x: x), log_index
+        )
 
-    return Reading(len(live_symbols(desk.reads.state)), read)
+    return Reading(len(live_symbols(service.reads.state)), read)

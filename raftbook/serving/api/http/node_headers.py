@@ -21,7 +21,7 @@ from raftbook.security.signing import (
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import STALE_HEADER, problem_of
 from raftbook.serving.server.middleware import AnswerHeaders, Checked
-from raftbook.serving.service.exchange_service import Desk
+from raftbook.serving.service.exchange_service import ExchangeService
 
 CROWDED_SHARE: Final = 0.01
 """A node reports itself as crowded if its WebSocket connections exceed this fraction of `max_connections`.
@@ -82,15 +82,15 @@ class Node(Protocol):
 
 
 def with_node_headers(
-    service: Node,
-    desk: Desk,
+    node_service: Node,
+    service: ExchangeService,
     cluster_name: str,
     app: ASGIApp,
     *,
     streams: Callable[[], int] = int,
     members: Callable[[], str] | None = None,
 ) -> ASGIApp:
-    cluster, keys = quote(cluster_name), desk.keys
+    cluster, keys = quote(cluster_name), service.keys
 
     def tell_of_node(scope: Scope) -> list[tuple[bytes, bytes]]:
         """Returns the response headers that identify the cluster, and this run of the node.
@@ -100,21 +100,21 @@ def with_node_headers(
         """
         headers = []
         if _IS_FOR_THIS_CLUSTER in scope:
-            headers.append((_LOG_TIME, b"%d" % service.log_time_now))
+            headers.append((_LOG_TIME, b"%d" % node_service.log_time_now))
             is_market_read = scope["method"] != "POST" and scope["path"].startswith(_MARKET_PATHS)
-            if is_market_read and (since := service.stale_since) is not None:
+            if is_market_read and (since := node_service.stale_since) is not None:
                 headers.append((_STALE, b"%d" % since))
-            if streams() > CROWDED_SHARE * desk.limits.max_connections:
+            if streams() > CROWDED_SHARE * service.limits.max_connections:
                 headers.append((_CROWDED, b"1"))
             if members is not None:
                 headers.append((_MEMBERS, members().encode()))
-        incarnation = service.origin if keys is None else keys.incarnation
+        incarnation = node_service.origin if keys is None else keys.incarnation
         headers += (_NODE, incarnation.encode()), (_CLUSTER, cluster.encode())
-        if (cluster_id := service.cluster_id) is not None:
+        if (cluster_id := node_service.cluster_id) is not None:
             headers.append((_CLUSTER_ID, cluster_id.encode()))
-        if service.takes_stamps:
+        if node_service.takes_stamps:
             headers.append((_STAMPS, b"1"))
-        if desk.is_leaving:
+        if service.is_leaving:
             headers.append((DRAINING, b"1"))
         return headers
 
@@ -131,19 +131,19 @@ def with_node_headers(
             )
             raise ProblemError(421, "wrong_cluster", detail)
         if (expected_id := header_of(scope, _CLUSTER_ID)) is not None:
-            _check_cluster_id(service, expected_id, scope["path"])
+            _check_cluster_id(node_service, expected_id, scope["path"])
         scope[_IS_FOR_THIS_CLUSTER] = True
 
     return AnswerHeaders(Checked(app, check_cluster), tell_of_node)
 
 
-def _check_cluster_id(service: Node, expected_id: str, path: str) -> None:
+def _check_cluster_id(node_service: Node, expected_id: str, path: str) -> None:
     """Refuses a request for another cluster id.
 
     A node that does not know its cluster's id yet cannot check the request. So it allows only health and status
     requests.
     """
-    cluster_id, expected_id = service.cluster_id, expected_id[:64]
+    cluster_id, expected_id = node_service.cluster_id, expected_id[:64]
     if cluster_id == expected_id or (cluster_id is None and path in _ABOUT_THE_NODE):
         return
     if cluster_id is None:
@@ -152,7 +152,7 @@ def _check_cluster_id(service: Node, expected_id: str, path: str) -> None:
             "cluster yet; nothing was done; use another node"
         )
         raise problem_of(NotReadyError(detail))
-    is_successor = expected_id in service.earlier_cluster_ids
+    is_successor = expected_id in node_service.earlier_cluster_ids
     if is_successor:
         detail = (
             f"this cluster has the id {cluster_id}, and was recovered or restored from the one that the request is for "

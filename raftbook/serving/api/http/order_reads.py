@@ -113,11 +113,11 @@ class OrderReadHandlers(Handlers):
         The status is 202 while one of them is pending.
         """
         count = query["count"]
-        most = self._desk.limits.max_commands_per_request
+        most = self._service.limits.max_commands_per_request
         if count > most:
             malformed("count", f"{count} is more than this node returns at a time; ask for at most {most}")
         if count > SMALL_READING:
-            await self._desk.slices.yield_now()
+            await self._service.slices.yield_now()
         reports = await self._reads.submissions.submission(
             query["origin"], query["sequence"], count, wait_s=query["wait_s"]
         )
@@ -126,7 +126,7 @@ class OrderReadHandlers(Handlers):
             if not may_read(report, caller):
                 name = f"{report.origin}/{report.sequence}"
                 raise NotHeldError(f"submission {name} does not belong to an account of this key")
-        writer = self._desk.writer(caller)
+        writer = self._service.writer(caller)
 
         def write(report: Report) -> Json | Raw:
             warning = later_warning(self._reads, report.execution)
@@ -155,7 +155,7 @@ class OrderReadHandlers(Handlers):
             return await self._ended_orders(request, query)
         accounts = caller_of(request.scope).accounts_for(query["account"])
         symbol, limit = query["symbol"], query["limit"]
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         conditions = Conditions(
             accounts, symbol, SIDES.get(query["side"]), _STATUSES[query["status"]], query["from_order_id"]
         )
@@ -170,7 +170,7 @@ class OrderReadHandlers(Handlers):
         size = search_size(self._reads.state, conditions, limit + 1)
         if is_first_page(conditions):  # A fork would cost more than skipping the ended orders.
             size = min(size, max(limit + 1, slices.LARGEST_COPY))
-        page = await self._desk.slices.values(caller_of(request.scope).name, size, begin)
+        page = await self._service.slices.values(caller_of(request.scope).name, size, begin)
         headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
         instruments = instruments_of(self._reads.state)
         listed = Items(range(min(limit, len(page))), lambda at: _text(*_unlisted(page[at]), instruments))
@@ -184,7 +184,7 @@ class OrderReadHandlers(Handlers):
             malformed("from_order_id", f"the history has other pages; use the {CURSOR_HEADER} of the last answer")
         accounts = caller_of(request.scope).accounts_for(query["account"])
         return await answer_from_history(
-            self._desk,
+            self._service,
             query,
             "orders",
             partial(ended_order_document, reads=self._reads),
@@ -201,7 +201,7 @@ class OrderReadHandlers(Handlers):
         account, name = query.named_order()
         if account is not None:
             caller.check_account(account)
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         state = self._reads.state
         order = remembered_order(state, name, account)
         if order is None or not caller.is_for(order.account):  # Do not reveal that another account has such an order.

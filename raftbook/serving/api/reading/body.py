@@ -29,8 +29,8 @@ from raftbook.serving.server.formats.bodies import read_body
 from raftbook.serving.server.formats.media_types import CBOR, body_media_type
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.http_callers import caller_of, desk_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.http_callers import caller_of, service_of
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.request import random_client_order_id
 from raftbook.vocabulary.cbor import ARRAY, WITHOUT_TAGS
 from raftbook.vocabulary.commands import Command
@@ -51,18 +51,22 @@ _array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
 def command_reader(
-    desk: NodeDesk, caller: Caller, id_at: Callable[[int], Callable[[], str]] = lambda _: random_client_order_id
+    service: NodeExchangeService,
+    caller: Caller,
+    id_at: Callable[[int], Callable[[], str]] = lambda _: random_client_order_id,
 ) -> Callable[[Source, int], Command]:
     """Returns a function that parses a command of any kind, given its position. It raises InvalidCommandError."""
-    admit, decimals = desk.admission(caller), desk.decimals(caller)
+    admit, decimals = service.admission(caller), service.decimals(caller)
     return lambda data, at: command_from_json(data, generate_client_order_id=id_at(at), admit=admit, decimals=decimals)
 
 
-async def read_command(request: Request, query: Query, op: str, desk: NodeDesk, new_id: Callable[[], str]) -> Command:
+async def read_command(
+    request: Request, query: Query, op: str, service: NodeExchangeService, new_id: Callable[[], str]
+) -> Command:
     """Parses the request as a command of kind `op`. Raises InvalidCommandError, or a 400, 413 or 415 problem."""
-    body = await _read_object(request, desk.limits)
+    body = await _read_object(request, service.limits)
     caller = caller_of(request.scope)
-    admit, decimals = desk.admission(caller), desk.decimals(caller)
+    admit, decimals = service.admission(caller), service.decimals(caller)
     if outside := _fields_outside(query):
         return command_from_fields(op, _joined(body, outside), admit=admit, decimals=decimals)
     return command_from_json(body, op, generate_client_order_id=new_id, admit=admit, decimals=decimals)
@@ -96,7 +100,7 @@ async def read_array(
     found: list[_ReadT | InvalidCommandError] = []
     for element in elements_from_cbor(body, most) if is_cbor else _elements_from_json(body, most):
         if found and len(found) % PART == 0:
-            await desk_of(request.scope).slices.yield_now()
+            await service_of(request.scope).slices.yield_now()
         try:
             found.append(read(json_from_cbor(element) if is_cbor else element, len(found)))
         except InvalidCommandError as error:

@@ -1,4 +1,4 @@
-"""Reads a caller's credentials, which are a token or a signature. The desk's `Keys` verify them."""
+"""Reads a caller's credentials, which are a token or a signature. The service's `Keys` verify them."""
 
 from __future__ import annotations
 

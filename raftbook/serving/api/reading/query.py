@@ -14,7 +14,7 @@ from raftbook.formats.json.typed.iso_times import LEAST_TIME, parse_bound
 from raftbook.queries.listings import check_listed
 from raftbook.queries.venue import assets_of
 from raftbook.serving.server.formats.problems import malformed
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.request import SUBMISSION_WAIT_S
 from raftbook.vocabulary.fields import alternatives, pattern_of
 from raftbook.vocabulary.stamps import STAMP_FORM, STAMP_PATTERN, Stamp, parse_stamp
@@ -269,7 +269,7 @@ class Query:
         return submission_wait_s(self.values, is_given="wait_s" in self)
 
 
-async def settle_read(desk: NodeDesk, query: Query, *, least_index: int = 0) -> int:
+async def settle_read(service: NodeExchangeService, query: Query, *, least_index: int = 0) -> int:
     """Waits until the node's state is as recent as the request demands, and has reached `least_index`.
 
     Returns the state's log index, which is valid until the caller's next await. Raises a 404 problem if the request's
@@ -279,8 +279,8 @@ async def settle_read(desk: NodeDesk, query: Query, *, least_index: int = 0) -> 
     if at_least is not None and "consistency" in query:
         malformed("at_least", "cannot be combined with consistency; leave one of them out")
     is_linearizable = query["consistency"] == "linearizable"
-    await desk.catch_up(max(at_least or 0, least_index), is_linearizable=is_linearizable, wait_s=wait_s)
-    state = desk.reads.state
+    await service.catch_up(max(at_least or 0, least_index), is_linearizable=is_linearizable, wait_s=wait_s)
+    state = service.reads.state
     if (symbol := query.values.get("symbol")) is not None:
         check_listed(state, symbol)
     if (asset := query.values.get("asset")) is not None:

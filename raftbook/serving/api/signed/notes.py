@@ -19,7 +19,7 @@ from raftbook.serving.api.http.problem_codes import Codes, merged
 from raftbook.serving.api.reading.query import PATH_PARAMETERS, Parameter, Query, settle_read
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
 from raftbook.serving.service.node import Node
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.types import SIGNING_LEVEL
 
 TEXT: Final = "text/plain"
@@ -65,27 +65,27 @@ def _signed_list(signer: Signer, voters: Voters, handovers: tuple[Handover, ...]
 class SigningHandlers(Handlers):
     """The base class of handlers that sign as this node. Each uses `signed_endpoint`, `settle` and `sign`."""
 
-    def __init__(self, desk: NodeDesk, service: Node) -> None:
-        super().__init__(desk)
-        self._service = service
+    def __init__(self, service: NodeExchangeService, node_service: Node) -> None:
+        super().__init__(service)
+        self._node_service = node_service
 
     async def settle(self, query: Query) -> Voters:
         """Waits like `settle_read`, and returns the current voters. Raises NotEnabledError below SIGNING_LEVEL."""
         # Before the node has joined, its feature level may be out of date.
         await self._reads.wait_joined(timeout_s=query["wait_s"])
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         return self.current_voters()
 
     def sign(self, text: str, log_index: int | None = None) -> Response:
         """Returns a response with `text` signed by this node. `log_index` defaults to the current index."""
-        return self._answer(_signed(self._service.signer, text), log_index)
+        return self._answer(_signed(self._node_service.signer, text), log_index)
 
     def _answer(self, note: Note, log_index: int | None = None) -> Response:
         headers = {LOG_INDEX_HEADER: str(self._reads.state.index if log_index is None else log_index)}
         return Response(note.format(), media_type=TEXT, headers=headers)
 
     def current_voters(self) -> Voters:
-        state, cluster_id = self._reads.state, self._service.cluster_id
+        state, cluster_id = self._reads.state, self._node_service.cluster_id
         level = feature_level_of(state)
         if level < SIGNING_LEVEL and state.watermarks and self._reads.stale_since is None:
             raise NotEnabledError(
@@ -116,7 +116,7 @@ class VoterHandlers(SigningHandlers):
                 f"the voters {', '.join(voters.keyless)} have not entered their signing keys, so no majority can sign; "
                 "start them, or remove them with `raftbook cluster remove-node`"
             )
-        return self._answer(_signed_list(self._service.signer, voters, tuple(self._service.handovers)))
+        return self._answer(_signed_list(self._node_service.signer, voters, tuple(self._node_service.handovers)))
 
     def _expects_more(self, voters: Voters) -> bool:
         """Whether the list of voters is about to change.
@@ -124,7 +124,7 @@ class VoterHandlers(SigningHandlers):
         That is so if a connected voter has no key in the list yet, if the list lacks this node's current key, or if the
         voters are still signing a change of the list (a handover).
         """
-        own = self._service.signer.verifier
-        if self._service.awaits_handover or (own.name in voters.names and own not in voters.verifiers):
+        own = self._node_service.signer.verifier
+        if self._node_service.awaits_handover or (own.name in voters.names and own not in voters.verifiers):
             return True
-        return any(name in self._service.status().connected_peers for name in voters.keyless)
+        return any(name in self._node_service.status().connected_peers for name in voters.keyless)

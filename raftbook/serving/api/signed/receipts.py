@@ -58,12 +58,12 @@ class ReceiptHandlers(SigningHandlers):
         voters = await self.settle(query)
         state = self._reads.state
         if trade_id > progress_of(state).last_trade_id:
-            await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+            await self._service.catch_up(None, is_linearizable=True, wait_s=wait_s)
         elif not is_corrected(state, trade_id):
             # Catch up with the log first, since the trade may just have been busted. If that fails, for example because
             # there is no leader, sign what this node knows.
             with suppress(RaftbookError):
-                await self._desk.catch_up(None, is_linearizable=True, wait_s=min(wait_s, _LEADER_S))
+                await self._service.catch_up(None, is_linearizable=True, wait_s=min(wait_s, _LEADER_S))
         # Ask for the history's gaps before the fills. In the other order, a gap could hide a fill and then be closed
         # before we ask, so we would not notice it.
         extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
@@ -109,7 +109,7 @@ class ReceiptHandlers(SigningHandlers):
             if progress_of(self._reads.state).time >= time:
                 return
             await asyncio.sleep(max(0, time - self._reads.log_time_now) / 1e9)
-            await self._desk.catch_up(None, is_linearizable=True, wait_s=wait_s)
+            await self._service.catch_up(None, is_linearizable=True, wait_s=wait_s)
             if progress_of(self._reads.state).time < time:
                 # The leader's clock, which dates the entry, lags behind ours. Wait before trying again.
                 await asyncio.sleep(_PAUSE_S)

@@ -26,7 +26,7 @@ from raftbook.serving.server.formats.problems import (
 )
 from raftbook.serving.service.http_callers import caller_of, keep_caller
 from raftbook.serving.service.node import Node
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 
 _PASSED_HEADERS: Final = ("Content-Type", "Retry-After", "WWW-Authenticate", LOG_INDEX_HEADER)
 _LATER_S: Final = 5.0
@@ -39,8 +39,8 @@ class Relay:
     A request with the `voter` parameter is passed on to that voter. Requests that other nodes pass on are answered.
     """
 
-    def __init__(self, desk: NodeDesk, service: Node, *handlers: SigningHandlers) -> None:
-        self._desk, self._service = desk, service
+    def __init__(self, service: NodeExchangeService, node_service: Node, *handlers: SigningHandlers) -> None:
+        self._service, self._node_service = service, node_service
         every = handlers_of(*handlers)
         self._signing = {one.path: (by_name(*one.query), handler) for one, handler in every if VOTER in one.query}
         self.routes = [
@@ -48,7 +48,7 @@ class Relay:
             for one, handler in every
         ]
         self._keyless: set[str] = set()
-        service.peer_signatures.answer = self._answer_peer
+        node_service.peer_signatures.answer = self._answer_peer
 
     def offer(self, path: str, handler: Handler, *query: Parameter, needs_key: bool = True) -> None:
         """Makes `handler` available to other nodes only, without an HTTP route. The handler must return a Response.
@@ -61,9 +61,9 @@ class Relay:
             self._keyless.add(path)
 
     async def _by_voter(self, path: str, handler: Handler, request: Request, query: Query) -> Response:
-        if query["voter"] in (None, self._service.node_id):
+        if query["voter"] in (None, self._node_service.node_id):
             return await _signed(handler, request, query)
-        if query["voter"] not in self._service.cluster.nodes.ids:
+        if query["voter"] not in self._node_service.cluster.nodes.ids:
             detail = f"the cluster has no node {query['voter']}; GET /v1/voters lists the voters"
             raise ProblemError(404, "unknown_node", detail)
         text = urlencode({name: value for name, value in query.given.items() if name != VOTER.name})
@@ -71,7 +71,9 @@ class Relay:
             malformed("query", f"is longer than {MOST_QUERY_LENGTH} characters")
         caller = caller_of(request.scope)
         question = SigningQuestion(path, text, caller.address[:64], caller.record.key_id if caller.record else "")
-        answer = await self._service.peer_signatures.ask(query["voter"], question, timeout_s=query["wait_s"] + _LATER_S)
+        answer = await self._node_service.peer_signatures.ask(
+            query["voter"], question, timeout_s=query["wait_s"] + _LATER_S
+        )
         caller.check_current()  # The key may have been revoked meanwhile.
         return Response(answer.body, answer.status, dict(answer.headers))
 
@@ -88,12 +90,12 @@ class Relay:
     async def _sign(self, question: SigningQuestion) -> Response:
         """Answers a peer's request. The peer has authenticated the client; this node checks rights and rate limit."""
         if question.path not in self._signing:
-            raise ProblemError(404, "no_such_endpoint", f"{self._service.node_id} does not sign {question.path}")
-        caller, keys = self._desk.admit(question.address), self._desk.keys
+            raise ProblemError(404, "no_such_endpoint", f"{self._node_service.node_id} does not sign {question.path}")
+        caller, keys = self._service.admit(question.address), self._service.keys
         if keys is not None and question.path not in self._keyless:
             record = keys.find(question.key_id)
             if record is None:
-                raise NotReadyError(f"{self._service.node_id} does not know the key yet; try again")
+                raise NotReadyError(f"{self._node_service.node_id} does not know the key yet; try again")
             caller.sign_in(keys.current(record))
         request = Request({"type": "http", "query_string": question.query.encode()})
         keep_caller(request.scope, caller)

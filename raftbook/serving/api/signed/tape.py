@@ -90,7 +90,7 @@ class TapeHandlers(SigningHandlers):
             log_index = self._reads.state.index
             return self._text(cluster_id, query)
 
-        text = b"".join(await self._desk.slices.pieces(client, work, begin)).decode()
+        text = b"".join(await self._service.slices.pieces(client, work, begin)).decode()
         return text, log_index
 
     async def dated_checkpoint(self, _: Request, query: Query) -> Response:

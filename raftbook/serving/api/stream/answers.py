@@ -12,10 +12,10 @@ from msgspec import Raw
 from raftbook.serving.server.formats.frames import Encoding, begin_text_frame, end_text_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.exchange_service import Visit
+from raftbook.serving.service.exchange_service import CommandChannel
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.report_warnings import REASONS_WITH_WARNINGS
-from raftbook.serving.service.request import DeskRequest
+from raftbook.serving.service.request import CommandRequest
 from raftbook.serving.service.stamping import final_problem
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import CorrectTrade
@@ -30,7 +30,7 @@ _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 @final
 class CborId:
-    """The `DeskRequest.label` of a command that arrived as CBOR. It wraps the request id.
+    """The `CommandRequest.label` of a command that arrived as CBOR. It wraps the request id.
 
     A JSON command needs no wrapper: its label is its `request_id` as text.
     """
@@ -41,14 +41,14 @@ class CborId:
         self.request_id = request_id
 
 
-def write_answers(requests: Sequence[DeskRequest], visit: Visit, outlet: Outlet) -> None:
+def write_answers(requests: Sequence[CommandRequest], channel: CommandChannel, outlet: Outlet) -> None:
     """Writes the answers to all these requests, and flushes the connection once.
 
     To keep ordinary orders fast, it looks for warnings only for refusals, order lists and trade corrections.
     """
     doubtful = [request for request in requests if _is_doubtful(request)]
-    warnings: Mapping[DeskRequest, str] = visit.warnings(doubtful) if doubtful else {}
-    out, writer = BytesWriter(), visit.writer()
+    warnings: Mapping[CommandRequest, str] = channel.warnings(doubtful) if doubtful else {}
+    out, writer = BytesWriter(), channel.writer()
     for request in requests:
         try:
             outlet.queue_answer(_frame(request, writer, out, warnings.get(request) if doubtful else None))
@@ -72,7 +72,7 @@ def may_have_warning(execution: Execution) -> bool:
     return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
 
 
-def _is_doubtful(request: DeskRequest) -> bool:
+def _is_doubtful(request: CommandRequest) -> bool:
     report = request.report
     if not isinstance(report, Report) or report.execution is None or report.skipped is not None:
         return False
@@ -80,7 +80,7 @@ def _is_doubtful(request: DeskRequest) -> bool:
     return execution.is_about_list or type(request.command) is _CorrectTrade or may_have_warning(execution)
 
 
-def _frame(request: DeskRequest, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
+def _frame(request: CommandRequest, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
     label, report = request.label, request.report
     if report is None:
         assert request.problem is not None, "an answer is a report or a problem"

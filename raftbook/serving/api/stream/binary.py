@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """Binary order entry on one connection (raftbook/formats/binary).
 
-The `DeskRequest.label` of a binary command is its integer request id.
+The `CommandRequest.label` of a binary command is its integer request id.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from raftbook.serving.server.formats.frames import binary_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.disclosure import ReportWriter
-from raftbook.serving.service.exchange_service import Visit
+from raftbook.serving.service.exchange_service import CommandChannel
 from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest
-from raftbook.serving.service.stamping import door_refusal, final_problem
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, CommandRequest
+from raftbook.serving.service.stamping import admission_refusal, final_problem
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS, TABLE, Command, Malformed, NewList
 from raftbook.vocabulary.execution import Execution, Report
@@ -43,7 +43,7 @@ _OPERATIONS: Final = alternatives([row.op for row in TABLE if row.kind in OF_TRA
 
 @final
 class BinaryOrderEntry:
-    """Decodes binary commands and encodes their answers. It does not store the Visit, which would form a cycle."""
+    """Decodes binary commands and encodes their answers. It does not store the channel, which would form a cycle."""
 
     def __init__(self, outlet: Outlet, decimals: Callable[[], Decimals]) -> None:
         """`decimals` returns the lookup of decimal places, limited to what the caller may know."""
@@ -56,10 +56,10 @@ class BinaryOrderEntry:
         self._told_index = 0
         """The log index of the last entry for which the client was sent the instruments that the entry affected."""
 
-    def take(self, message: bytes, visit: Visit) -> bool:
+    def take(self, message: bytes, channel: CommandChannel) -> bool:
         """Submits the message's valid commands, and refuses the rest. Returns whether any command was valid."""
         try:
-            requests, invalid = _read(message, self._decimals, visit.caller)
+            requests, invalid = _read(message, self._decimals, channel.caller)
         except InvalidCommandError as error:
             self._refuse(None, error)
             self._flush()
@@ -68,14 +68,14 @@ class BinaryOrderEntry:
             self._refuse(request_id, fault)
         if invalid:
             self._flush()
-        visit.enter(requests)
+        channel.enter(requests)
         return len(requests) > 0
 
-    def answer(self, requests: Sequence[DeskRequest], visit: Visit) -> list[DeskRequest]:
+    def answer(self, requests: Sequence[CommandRequest], channel: CommandChannel) -> list[CommandRequest]:
         """Answers the requests that arrived in binary, and returns the others."""
-        own: list[DeskRequest] = []
-        others: list[DeskRequest] = []
-        doubtful: list[DeskRequest] = []
+        own: list[CommandRequest] = []
+        others: list[CommandRequest] = []
+        doubtful: list[CommandRequest] = []
         for request in requests:
             if isinstance(request.label, int):
                 own.append(request)
@@ -85,9 +85,9 @@ class BinaryOrderEntry:
                     doubtful.append(request)
             else:
                 others.append(request)
-        writer = visit.writer()
+        writer = channel.writer()
         listed_count = len(writer.instruments)
-        warnings: Mapping[DeskRequest, str] = visit.warnings(doubtful) if doubtful else {}
+        warnings: Mapping[CommandRequest, str] = channel.warnings(doubtful) if doubtful else {}
         for request in own:
             try:
                 self._answer(request, writer, listed_count, warnings.get(request) if warnings else None)
@@ -96,7 +96,7 @@ class BinaryOrderEntry:
         self._flush()
         return others
 
-    def _answer(self, request: DeskRequest, writer: ReportWriter, listed_count: int, warning: str | None) -> None:
+    def _answer(self, request: CommandRequest, writer: ReportWriter, listed_count: int, warning: str | None) -> None:
         request_id, report = request.label, request.report
         assert isinstance(request_id, int)
         if not isinstance(report, Report):
@@ -157,22 +157,22 @@ class BinaryOrderEntry:
 
 def _read(
     message: bytes, decimals: Callable[[], Decimals], caller: Caller
-) -> tuple[list[DeskRequest], list[tuple[object, RaftbookError]]]:
+) -> tuple[list[CommandRequest], list[tuple[object, RaftbookError]]]:
     """Returns the valid commands, and the id and error of each invalid one.
 
     Raises InvalidCommandError if the whole message is refused.
     """
-    requests: list[DeskRequest] = []
+    requests: list[CommandRequest] = []
     invalid: list[tuple[object, RaftbookError]] = []
     for raw in read_requests(message):
         command: Any = read_submission(raw.command)
         fault = None if isinstance(command, EncodedOrder) else _fault_of(command, decimals)
         if fault is not None and raw.stamp is not None and caller.may_submit:
-            command, fault = door_refusal(caller, fault), None
+            command, fault = admission_refusal(caller, fault), None
         if fault is None:
             wait_ms: int = raw.wait_ms
             wait_s = SUBMISSION_WAIT_S if wait_ms == NONE else wait_ms / 1000
-            requests.append(DeskRequest(command, wait_s, raw.request_id, raw.stamp))
+            requests.append(CommandRequest(command, wait_s, raw.request_id, raw.stamp))
         elif len(invalid) < MAX_INVALID:
             invalid.append((raw.request_id, fault))
         else:

@@ -33,8 +33,8 @@ GRACE_S: Final = 0.05
 class CheckpointWatch:
     """Collects and sends checkpoints while there are watchers. It skips a second in which no majority signs."""
 
-    def __init__(self, service: Node, tape: TapeHandlers) -> None:
-        self._service, self._tape = service, tape
+    def __init__(self, node_service: Node, tape: TapeHandlers) -> None:
+        self._node_service, self._tape = node_service, tape
         self._watchers: dict[Outlet, Encoding] = {}
         self._task: asyncio.Task[None] | None = None
 
@@ -52,7 +52,7 @@ class CheckpointWatch:
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
         while True:
-            second, past_ns = divmod(self._service.log_time_now, SECOND_NS)
+            second, past_ns = divmod(self._node_service.log_time_now, SECOND_NS)
             # Blocks end at whole seconds. So in the middle of a second, all voters have the same blocks.
             next_at = loop.time() + 1.5 - past_ns / SECOND_NS
             with suppress(RaftbookError):
@@ -62,16 +62,16 @@ class CheckpointWatch:
 
     async def _collect(self, second: int) -> Note | None:
         """Returns the checkpoint that a majority signs, or None. Raises RaftbookError if this node is not ready."""
-        service, voters = self._service, self._tape.current_voters()
-        if service.state.blocks.chain and service.state.blocks.second < second:
+        node_service, voters = self._node_service, self._tape.current_voters()
+        if node_service.state.blocks.chain and node_service.state.blocks.second < second:
             # The next log entry seals the open block. In a quiet market none may come, so send one.
-            await service.submissions.barrier(timeout_s=WAIT_S)
-        query = f"second={second}&at_least={service.state.index}&wait_s={WAIT_S}"
-        question = SigningQuestion(DATED_PATH, query, service.node_id, "")
-        note = voters.verified(service.signer.sign(self._tape.dated_text(second)))
+            await node_service.submissions.barrier(timeout_s=WAIT_S)
+        query = f"second={second}&at_least={node_service.state.index}&wait_s={WAIT_S}"
+        question = SigningQuestion(DATED_PATH, query, node_service.node_id, "")
+        note = voters.verified(node_service.signer.sign(self._tape.dated_text(second)))
         clock = asyncio.get_running_loop().time
         all_until = clock() + GRACE_S
-        others = [name for name in voters.names if name != service.node_id]
+        others = [name for name in voters.names if name != node_service.node_id]
         asking = [asyncio.create_task(self._ask(name, question, voters)) for name in others]
         try:
             with suppress(TimeoutError):
@@ -91,7 +91,7 @@ class CheckpointWatch:
     async def _ask(self, name: str, question: SigningQuestion, voters: Voters) -> Note | None:
         """Returns a voter's verified note, or None if the voter times out or refuses."""
         with suppress(RaftbookError):
-            answer = await self._service.peer_signatures.ask(name, question, timeout_s=2 * WAIT_S)
+            answer = await self._node_service.peer_signatures.ask(name, question, timeout_s=2 * WAIT_S)
             return voters.verified(Note.parse(answer.body))
         return None
 

@@ -21,8 +21,8 @@ WATCHERS_PER_ITERATION: Final = 100
 class ClusterWatch:
     """Sends the cluster's status periodically while there are watchers. The outlet closes slow connections."""
 
-    def __init__(self, service: Node) -> None:
-        self._service = service
+    def __init__(self, node_service: Node) -> None:
+        self._node_service = node_service
         self._watchers: dict[Outlet, tuple[Caller, Encoding]] = {}
         self._timer: asyncio.TimerHandle | None = None
 
@@ -50,6 +50,8 @@ class ClusterWatch:
             asyncio.get_running_loop().call_soon(self._tell_some, rest)
 
     def _frame(self, encoding: Encoding, *, sees_all: bool) -> bytes:
-        service = self._service
-        place = {"log_index": service.state.index, "log_time": service.log_time_now}
-        return encoding.frame({"type": "cluster", **place, "cluster": cluster_document(service, sees_all=sees_all)})
+        node_service = self._node_service
+        place = {"log_index": node_service.state.index, "log_time": node_service.log_time_now}
+        return encoding.frame(
+            {"type": "cluster", **place, "cluster": cluster_document(node_service, sees_all=sees_all)}
+        )

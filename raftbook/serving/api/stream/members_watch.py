@@ -16,13 +16,13 @@ INTERVAL_S: Final = 1.0
 class MembersWatch:
     """Sends `members` to all connections when the API addresses change. HTTP answers have `version` in a header."""
 
-    def __init__(self, service: Node) -> None:
-        self._service = service
+    def __init__(self, node_service: Node) -> None:
+        self._node_service = node_service
         self._outlets: set[Outlet] = set()
         self._timer: asyncio.TimerHandle | None = None
 
     def version(self) -> str:
-        return _version_of(self._service.cluster.nodes.api_addresses)
+        return _version_of(self._node_service.cluster.nodes.api_addresses)
 
     def add(self, outlet: Outlet) -> None:
         self._outlets.add(outlet)

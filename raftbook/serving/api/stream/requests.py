@@ -49,7 +49,7 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.api.stream.answers import CborId
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import malformed
-from raftbook.serving.service.request import DeskRequest, random_client_order_id
+from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.stamps import Stamp
 
@@ -114,7 +114,7 @@ _random_id: Final = random_client_order_id
 _values_of: Final = msgspec.structs.astuple
 
 
-def read_plain_commands(messages: Sequence[bytes], first: int) -> list[DeskRequest]:
+def read_plain_commands(messages: Sequence[bytes], first: int) -> list[CommandRequest]:
     """Parses `messages` from index `first` on, and stops at the first one that `read_plain_command` cannot parse."""
     requests = []
     for place in range(first, len(messages)):
@@ -125,7 +125,7 @@ def read_plain_commands(messages: Sequence[bytes], first: int) -> list[DeskReque
     return requests
 
 
-def read_plain_command(data: bytes) -> DeskRequest | None:
+def read_plain_command(data: bytes) -> CommandRequest | None:
     """The fast path: decodes a JSON order, cancel or replace in one pass, with the same checks as any command.
 
     Returns None for other frames and for invalid ones. Those go to `read_frame`, which finds the request id for the
@@ -143,7 +143,7 @@ def read_plain_command(data: bytes) -> DeskRequest | None:
         stamp = None if given[_ID_AT + 3] is None else read_stamp(given[_ID_AT + 3])
     except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
         return None
-    return DeskRequest(command, wait_s, request_id, stamp) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
+    return CommandRequest(command, wait_s, request_id, stamp) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
 
 
 def _id_text(request_id: Any) -> bytes:
@@ -227,7 +227,7 @@ def channel_in(fields: Mapping[str, Any]) -> Channel:
 
 
 def label_of(frame: Frame) -> object:
-    """Returns the `DeskRequest.label` of a command, which gives its answer the request id and the encoding."""
+    """Returns the `CommandRequest.label` of a command, which gives its answer the request id and the encoding."""
     return _id_text(frame.request_id) if frame.encoding is _JSON else CborId(shown_request_id(frame.request_id))
 
 

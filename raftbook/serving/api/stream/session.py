@@ -41,12 +41,18 @@ from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.headers import list_header_of
 from raftbook.serving.server.formats.problems import malformed, problem_json, problem_of, problem_response, unexpected
 from raftbook.serving.service.caller import NO_KEY, Caller
-from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Desk, Place, SubscriptionOptions
+from raftbook.serving.service.exchange_service import (
+    NOT_AUTHENTICATED,
+    Client,
+    ExchangeService,
+    Place,
+    SubscriptionOptions,
+)
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeDesk, NodeVisit
-from raftbook.serving.service.request import SUBMISSION_WAIT_S, DeskRequest
+from raftbook.serving.service.on_node import NodeChannel, NodeExchangeService
+from raftbook.serving.service.request import SUBMISSION_WAIT_S, CommandRequest
 from raftbook.serving.service.session import Session
-from raftbook.serving.service.stamping import door_refusal
+from raftbook.serving.service.stamping import admission_refusal
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, read_submission
@@ -72,8 +78,8 @@ class Watches(NamedTuple):
 
 
 class Stream:
-    def __init__(self, desk: Desk, watches: Watches | None = None) -> None:
-        self.desk = desk
+    def __init__(self, service: ExchangeService, watches: Watches | None = None) -> None:
+        self.exchange_service = service
         self.watches = watches
         self.connections = 0
         self.route = Route(PATH, self._shake_hands, methods=["GET"])
@@ -83,15 +89,17 @@ class Stream:
             detail = "this endpoint is a WebSocket; connect to it with ws:// or wss://"
             headers = {"Upgrade": "websocket", "Connection": "Upgrade"}
             return problem_response(ProblemError(426, "upgrade_required", detail), headers)
-        caller, keys = caller_of(request.scope), self.desk.keys
-        if keys is not None and (record := await key_in_headers(keys, request, self.desk.limits.max_body_bytes)):
+        caller, keys = caller_of(request.scope), self.exchange_service.keys
+        if keys is not None and (
+            record := await key_in_headers(keys, request, self.exchange_service.limits.max_body_bytes)
+        ):
             caller.sign_in_connection(record)
         offered = list_header_of(request.scope, _SUBPROTOCOL_HEADER.lower().encode()).split(",")
         wants_binary = SUBPROTOCOL in map(str.strip, offered)
-        if isinstance(self.desk, NodeDesk):
+        if isinstance(self.exchange_service, NodeExchangeService):
             headers = {**(_BINARY_HEADERS if wants_binary else _HEADERS), FILLS_HEADER: "1"}
             return Upgrade(partial(_Session, self, caller, is_binary=wants_binary), headers)
-        if wants_binary and self.desk.relays_binary and JSON_ANSWERS_HEADER in request.headers:
+        if wants_binary and self.exchange_service.relays_binary and JSON_ANSWERS_HEADER in request.headers:
             return Upgrade(partial(_RelayedSession, self, caller, is_binary=False), _BINARY_HEADERS)
         return Upgrade(partial(_Session, self, caller, is_binary=False), _HEADERS)
 
@@ -100,15 +108,19 @@ class _Session(Session):
     """One connection to the stream. With `is_binary`, binary frames carry binary order entry instead of CBOR."""
 
     def __init__(self, stream: Stream, caller: Caller, socket: Socket, *, is_binary: bool) -> None:
-        super().__init__(stream.desk, socket)
-        self._binary = BinaryOrderEntry(self._outlet, partial(_decimals, stream.desk, caller)) if is_binary else None
+        super().__init__(stream.exchange_service, socket)
+        self._binary = (
+            BinaryOrderEntry(self._outlet, partial(_decimals, stream.exchange_service, caller)) if is_binary else None
+        )
         self._stream = stream
         self._subscribed: tuple[object, Place] | None = None
         """The `request_id` and the subscription of the latest `subscribe`.
 
         It is cleared by a `ping` with the same id, whose pong waits until that subscription has caught up.
         """
-        self._visit = stream.desk.visit(caller, Client(self._outlet, self._answer_commands, self._tell_stale))
+        self._channel = stream.exchange_service.open_channel(
+            caller, Client(self._outlet, self._answer_commands, self._tell_stale)
+        )
         self._deadline = asyncio.get_running_loop().call_later(AUTHENTICATION_S, _end_without_key, caller, socket)
         stream.connections += 1
         if stream.watches is not None:
@@ -124,7 +136,7 @@ class _Session(Session):
             self._stream.connections -= 1
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
-        """Handles messages, and returns how many. Consecutive orders are passed to the desk together."""
+        """Handles messages, and returns how many. Consecutive orders are passed to the service together."""
         if self._binary is not None and not is_text:
             return self._take_binary(self._binary, messages)
         self._outlet.encoding = encoding = Encoding.JSON if is_text else Encoding.CBOR
@@ -132,12 +144,12 @@ class _Session(Session):
             self._malformed_in_a_row = 0
             self._outlet.say(self._pong())
             return 1
-        may_be_plain = is_text and self._visit.TAKES_COMMANDS
+        may_be_plain = is_text and self._channel.TAKES_COMMANDS
         taken = 0
         while True:
             if may_be_plain and (requests := read_plain_commands(messages, taken)):
                 self._malformed_in_a_row = 0
-                self._visit.enter(requests)
+                self._channel.enter(requests)
                 taken += len(requests)
             else:
                 self._take(messages[taken], encoding)
@@ -147,7 +159,7 @@ class _Session(Session):
 
     def _take_binary(self, binary: BinaryOrderEntry, messages: Sequence[bytes]) -> int:
         for taken, message in enumerate(messages, 1):
-            if binary.take(message, self._visit):
+            if binary.take(message, self._channel):
                 self._malformed_in_a_row = 0
             else:
                 self._count_malformed()
@@ -167,63 +179,67 @@ class _Session(Session):
         self._malformed_in_a_row = 0
 
     def _enter(self, frame: Frame) -> None:
-        visit = self._visit
-        visit.caller.check_has_key()  # Check the key before parsing: an error about a field could reveal state.
+        command_channel = self._channel
+        command_channel.caller.check_has_key()  # Before parsing: an error about a field could reveal state.
         given, wait_s, stamp = command_fields(frame)
         try:
             check_op(frame)
-            command = visit.command_of(frame.op, given)
+            command = command_channel.command_of(frame.op, given)
         except RaftbookError as error:
-            if stamp is None or not visit.TAKES_COMMANDS:
+            if stamp is None or not command_channel.TAKES_COMMANDS:
                 raise
-            command = door_refusal(visit.caller, error)
-        visit.enter([DeskRequest(command, wait_s, label_of(frame), stamp)])
+            command = admission_refusal(command_channel.caller, error)
+        command_channel.enter([CommandRequest(command, wait_s, label_of(frame), stamp)])
 
     def _carry_out(self, frame: Frame) -> None:
-        visit = self._visit
+        command_channel = self._channel
         if is_command(frame):
             self._enter(frame)
             return
         fields = read_fields(frame)
         if frame.op not in ("authenticate", "ping"):
-            visit.caller.check_has_key()
+            command_channel.caller.check_has_key()
         match frame.op:
             case "authenticate":
                 self._answer(frame, {"type": "authenticated", **self._authenticate(fields)})
             case "ping":
                 self._answer_ping(frame)
             case "watch_cluster":
-                self._start_watching(frame, "/v1/cluster").cluster.add(self._outlet, visit.caller, frame.encoding)
+                self._start_watching(frame, "/v1/cluster").cluster.add(
+                    self._outlet, command_channel.caller, frame.encoding
+                )
             case "watch_checkpoints":
                 self._start_watching(frame, "/v1/checkpoint").checkpoints.add(self._outlet, frame.encoding)
                 # An instance sends this request after it has loaded its books. It then no longer needs each log index
                 # at once, so tape updates without entries may be merged.
-                if isinstance(visit, NodeVisit):
-                    visit.merge_empty_updates()
+                if isinstance(command_channel, NodeChannel):
+                    command_channel.merge_empty_updates()
             case "cancel_on_disconnect":
-                visit.cancel_on_close(fields["account"])
+                command_channel.cancel_on_close(fields["account"])
                 self._answer(frame, {"type": frame.op, "account": fields["account"]})
             case "subscribe":
 
                 def fail(error: Exception) -> None:
                     self._refuse(frame, error)
 
-                if fields["events"] is not None and not isinstance(self._stream.desk, NodeDesk):
+                if fields["events"] is not None and not isinstance(self._stream.exchange_service, NodeExchangeService):
                     malformed("events", "only a node takes it; leave it out")
                 interval_s = (fields["interval_ms"] or 0) / 1000
                 channel = channel_in(fields)
-                visit.subscribe(channel, SubscriptionOptions(frame.encoding, fields["from_sequence"], interval_s, fail))
-                self._subscribed = frame.request_id, visit.place_of(channel)
+                command_channel.subscribe(
+                    channel, SubscriptionOptions(frame.encoding, fields["from_sequence"], interval_s, fail)
+                )
+                self._subscribed = frame.request_id, command_channel.place_of(channel)
             case "unsubscribe":
                 channel = channel_in(fields)
-                position = visit.unsubscribe(visit.place_of(channel))
+                position = command_channel.unsubscribe(command_channel.place_of(channel))
                 if position is None:
                     raise ProblemError(409, "not_subscribed", "this connection has no such subscription")
                 self._answer(frame, {**channel.names(), "type": "unsubscribed", "sequence": position})
 
     def _pong(self) -> Json:
         """A node that is losing its majority says since when, so that the client's patience does not add to its own."""
-        age_s = self._stream.desk.unconfirmed_s
+        age_s = self._stream.exchange_service.unconfirmed_s
         return {"type": "pong", "unconfirmed_s": round(age_s, 2)} if age_s > USUAL_AGE_S else {"type": "pong"}
 
     def _answer_ping(self, frame: Frame) -> None:
@@ -234,22 +250,22 @@ class _Session(Session):
         """
         answer = partial(self._answer, frame, self._pong())
         if self._subscribed is None or frame.request_id is NO_REQUEST_ID or frame.request_id != self._subscribed[0]:
-            if frame.request_id is not NO_REQUEST_ID and isinstance(self._visit, NodeVisit):
-                self._visit.hurry_tape()
+            if frame.request_id is not NO_REQUEST_ID and isinstance(self._channel, NodeChannel):
+                self._channel.hurry_tape()
             answer()
         else:
             (_, place), self._subscribed = self._subscribed, None
-            self._visit.after_catch_up(place, answer)
+            self._channel.after_catch_up(place, answer)
 
     def _start_watching(self, frame: Frame, path_to_poll: str) -> Watches:
         if self._stream.watches is None:
             malformed("op", f"only a node has {frame.op}; use GET {path_to_poll} instead")
-        self._visit.caller.count_request()
+        self._channel.caller.count_request()
         self._answer(frame, {"type": frame.op})
         return self._stream.watches
 
     def _authenticate(self, fields: Mapping[str, object]) -> Json:
-        caller, keys = self._visit.caller, self._stream.desk.keys
+        caller, keys = self._channel.caller, self._stream.exchange_service.keys
         if keys is None:
             raise ProblemError(400, "no_keys", "no keys are required here; continue without `authenticate`")
         if caller.record is not None:
@@ -261,11 +277,11 @@ class _Session(Session):
 
     # Sending answers and notices to the client.
 
-    def _answer_commands(self, requests: Sequence[DeskRequest]) -> None:
+    def _answer_commands(self, requests: Sequence[CommandRequest]) -> None:
         if self._binary is not None:
-            requests = self._binary.answer(requests, self._visit)
+            requests = self._binary.answer(requests, self._channel)
         if requests:
-            write_answers(requests, self._visit, self._outlet)
+            write_answers(requests, self._channel, self._outlet)
 
     def _answer(self, frame: Frame, answer: Json) -> None:
         if frame.request_id is not NO_REQUEST_ID:
@@ -287,13 +303,13 @@ class _Session(Session):
         self._outlet.say(message if symbol is None else {**message, "symbol": symbol})
 
     def _farewell(self) -> Json:
-        return {"type": "server_shutdown", **({"spread": True} if self._stream.desk.is_leaving else {})}
+        return {"type": "server_shutdown", **({"spread": True} if self._stream.exchange_service.is_leaving else {})}
 
 
 class _RelayedSession(_Session):
     """A stream connection at an instance that accepts binary orders.
 
-    The answer to such an order may be JSON. So its `DeskRequest.label` has the same form as that of a JSON command.
+    The answer to such an order may be JSON. So its `CommandRequest.label` has the same form as that of a JSON command.
     """
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
@@ -310,10 +326,10 @@ class _RelayedSession(_Session):
             self._count_malformed()
         else:
             self._malformed_in_a_row = 0
-            self._visit.enter(requests)
+            self._channel.enter(requests)
 
 
-def _orders_in(message: bytes) -> list[DeskRequest]:
+def _orders_in(message: bytes) -> list[CommandRequest]:
     requests = []
     for raw in read_requests(message):
         command = read_submission(raw.command)
@@ -323,13 +339,13 @@ def _orders_in(message: bytes) -> list[DeskRequest]:
                 "valid command of a trader; send it as JSON in a text frame"
             )
         wait_s = SUBMISSION_WAIT_S if raw.wait_ms == NONE else raw.wait_ms / 1000
-        requests.append(DeskRequest(command, wait_s, b"%d" % raw.request_id, raw.stamp))
+        requests.append(CommandRequest(command, wait_s, b"%d" % raw.request_id, raw.stamp))
     return requests
 
 
-def _decimals(desk: Desk, caller: Caller) -> Decimals:
+def _decimals(service: ExchangeService, caller: Caller) -> Decimals:
     """Returns the lookup of decimal places. It is empty for a caller without a key, so that errors reveal no state."""
-    return desk.decimals(caller) if isinstance(desk, NodeDesk) and not caller.lacks_key else Decimals()
+    return service.decimals(caller) if isinstance(service, NodeExchangeService) and not caller.lacks_key else Decimals()
 
 
 def _end_without_key(caller: Caller, socket: Socket) -> None:

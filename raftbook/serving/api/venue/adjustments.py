@@ -112,7 +112,7 @@ class AdjustmentHandlers(Handlers):
     )
     async def list_adjustments(self, _: Request, query: Query) -> HttpAnswer:
         """All corrections, dividends, payments and refunds. An account's ledger shows the money that they moved."""
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         records, cursor, limit = adjustments_of(self._reads.state), query["cursor"], query["limit"]
         if query["sort"] == "oldest":
             ids = range(cursor or 1, len(records) + 1)
@@ -135,7 +135,7 @@ class AdjustmentHandlers(Handlers):
 
         Give the `op` and the fields of the command, without its `explanation`.
         """
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         op, caller = query["op"], caller_of(request.scope)
         fields = {one.name: query[one.name] for one in _FIELDS if one.name in query}
         for flag in _FLAGS:
@@ -146,9 +146,9 @@ class AdjustmentHandlers(Handlers):
             fields["winners"] = text[:-1].split("\n") if text.endswith("\n") else text.split(",")
         if "explanation" in COMMANDS[op]._fields:
             fields["explanation"] = "dry run"
-        given = command_from_fields(op, fields, decimals=self._desk.decimals(caller))
-        self._desk.check_level(given)
-        command = await self._desk.with_trade_terms(caller, given)
+        given = command_from_fields(op, fields, decimals=self._service.decimals(caller))
+        self._service.check_level(given)
+        command = await self._service.with_trade_terms(caller, given)
         assert isinstance(command, _TRIED)
 
         def make() -> Json:
@@ -178,10 +178,10 @@ class AdjustmentHandlers(Handlers):
     )
     async def dry_run_many(self, request: Request, query: Query) -> Copy:
         """What `POST /v1/commands` would do. Each command sees the effects of those before it. This changes nothing."""
-        desk, reads, caller, node_process = self._desk, self._reads, caller_of(request.scope), os.getpid()
-        await settle_read(desk, query)
-        commands, errors = await desk.sort_out(
-            caller, await read_array(request, desk.limits, command_reader(desk, caller))
+        service, reads, caller, node_process = self._service, self._reads, caller_of(request.scope), os.getpid()
+        await settle_read(service, query)
+        commands, errors = await service.sort_out(
+            caller, await read_array(request, service.limits, command_reader(service, caller))
         )
         if any(isinstance(command, _OF_CLUSTER) for command in commands):
             malformed("op", "a dry run cannot change the nodes or the feature level; leave such commands out")
@@ -208,8 +208,8 @@ class AdjustmentHandlers(Handlers):
         With `question`, the one row also has the rules.
         """
         reads, filters = self._reads, filters_of(query, "question")
-        await settle_read(self._desk, query)
-        async with self._desk.reading(caller_of(request.scope), size_of(reads.state, *filters)):
+        await settle_read(self._service, query)
+        async with self._service.reading(caller_of(request.scope), size_of(reads.state, *filters)):
             chosen = chosen_questions(reads.state, *filters)
             read = reader_of(chosen, lambda question: _answers(reads.state, question))
         rows = Parts.of(

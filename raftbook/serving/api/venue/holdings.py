@@ -82,7 +82,7 @@ class HoldingHandlers(Handlers):
         Without `account`, the answer has the positions of all accounts that the caller's key is for.
         """
         accounts, limit = caller_of(request.scope).accounts_for(query["account"]), query["limit"]
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
 
         async def read() -> HttpAnswer:
             state, cursor = self._reads.state, query["cursor"] or ""
@@ -93,7 +93,7 @@ class HoldingHandlers(Handlers):
                 return HttpAnswer(Items([] if found is None else [found], _text), state.index)
             positions = Positions(state, query["symbol"])
             if accounts is None:
-                names = await first_names(positions.all_names(), cursor, limit + 1, self._desk.slices.yield_now)
+                names = await first_names(positions.all_names(), cursor, limit + 1, self._service.slices.yield_now)
                 names += positions.new_names()
             else:
                 names = positions.names_of(accounts)
@@ -112,10 +112,10 @@ class HoldingHandlers(Handlers):
 
         Each account is read at one moment. In a long list, some may be newer than the log index of the answer.
         """
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
 
         async def read() -> HttpAnswer:
-            state, limit, yield_now = self._reads.state, query["limit"], self._desk.slices.yield_now
+            state, limit, yield_now = self._reads.state, query["limit"], self._service.slices.yield_now
             log_index, key_ids = state.index, key_ids_by_account(state)
             names = await first_names(chain(mentioned_accounts(state), key_ids), query["cursor"], limit + 1, yield_now)
             known, contracts = KnownAccounts(state, caller_of(request.scope)), Positions(state, None)
@@ -147,10 +147,10 @@ class HoldingHandlers(Handlers):
         the log index of the answer.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
 
         async def read() -> HttpAnswer:
-            state, limit, yield_now = self._reads.state, query["limit"], self._desk.slices.yield_now
+            state, limit, yield_now = self._reads.state, query["limit"], self._service.slices.yield_now
             log_index, candidates = state.index, using_accounts(state) if accounts is None else accounts
             names = await first_names(candidates, query["cursor"], limit + 1, yield_now)
             rows = []
@@ -168,11 +168,11 @@ class HoldingHandlers(Handlers):
     @read_endpoint("/v1/money", list[AssetTotals], tag=_TAG, role=Role.ADMIN)
     async def money(self, _: Request, query: Query) -> Reading:
         """The totals of each asset: what has come in, where it is, the debts, and the fees earned."""
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         earned = await self._fees_earned()
 
         async def read() -> HttpAnswer:
-            yield_now = self._desk.slices.yield_now
+            yield_now = self._service.slices.yield_now
             log_index, amounts = await of_all_accounts(lambda: self._reads.feed, amounts_of, yield_now)
             assets, totals = list(assets_of(self._reads.state).values()), money_totals(self._reads.state)
             debts = debts_by_asset(self._reads.state)

@@ -40,7 +40,7 @@ class InstrumentHandlers(Handlers):
 
         With batch auctions, only the next auction is listed. For a halted instrument, only its end is listed.
         """
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         symbol, state = query["symbol"], self._reads.state
         now, resume_status, schedule, phase, steps = outlook_of(state, symbol, self._reads.log_time_now, _AHEAD_NS)
         document: Json = {"symbol": symbol, "status": status_of(state, symbol).label, "timestamp": now, "steps": []}
@@ -64,7 +64,7 @@ class InstrumentHandlers(Handlers):
 
         After the settlement, it says what is still to be paid.
         """
-        log_index = await settle_read(self._desk, query)
+        log_index = await settle_read(self._service, query)
         symbol, state = query["symbol"], self._reads.state
         number = parse_number(query["price"].encode(), ANY_NUMBER)
         payout = (Reason.OUT_OF_RANGE, number) if isinstance(number, str) else payout_of(state, symbol, number)

@@ -34,7 +34,7 @@ from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.node import Node
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 
 CONDITION_PATH: Final = "/condition"
 """A path that only peers request, through signed/relay.py. The answer is a Condition as a JSON object."""
@@ -51,9 +51,9 @@ With many instruments, a full check therefore runs less often. A scrape between 
 
 
 class NeedHandlers(Handlers):
-    def __init__(self, desk: NodeDesk, service: Node, server: Callable[[], ServerFigures]) -> None:
-        super().__init__(desk)
-        self._service = service
+    def __init__(self, service: NodeExchangeService, node_service: Node, server: Callable[[], ServerFigures]) -> None:
+        super().__init__(service)
+        self._node_service = node_service
         self._server = server
         self._of_markets: list[dict[str, str]] = []
         self._markets_due_at = float("-inf")
@@ -66,22 +66,22 @@ class NeedHandlers(Handlers):
         A node that has not answered a second after `wait_s` is listed as `unchecked`.
         Only a key for all accounts sees `debts`.
         """
-        await settle_read(self._desk, query)
-        caller, cluster = caller_of(request.scope), cluster_document(self._service, sees_all=False)
+        await settle_read(self._service, query)
+        caller, cluster = caller_of(request.scope), cluster_document(self._node_service, sees_all=False)
         reachable = [node["id"] for node in cluster["nodes"] if node["reachable"]]
         found = await asyncio.gather(*(self._needs_at(one, cluster, caller, query["wait_s"]) for one in reachable))
         caller.check_current()  # The key may have been revoked meanwhile.
         found.append([*cap_needs(self._reads.state, self._reads.log_time_now)])
         found.append([*debt_needs(self._reads.state)] if caller.sees_all else [])
-        return with_needs_of_markets(self._desk, [*cluster_needs(cluster, {}), *(one for of in found for one in of)])
+        return with_needs_of_markets(self._service, [*cluster_needs(cluster, {}), *(one for of in found for one in of)])
 
     async def own_needs(self) -> list[dict[str, str]]:
         """Returns the operator's alerts for the metrics. It queries no peers, since each node is scraped separately."""
-        reads, now = self._reads, self._service.clock()
+        reads, now = self._reads, self._node_service.clock()
         if now >= self._markets_due_at:
             self._markets_due_at = now + len(live_symbols(reads.state)) // _MARKETS_PER_S
-            self._of_markets = await needs_of_markets(self._desk, lambda: asyncio.sleep(0))
-        condition, cluster = await self._condition(_SCRAPE_WAIT_S), cluster_document(self._service, sees_all=False)
+            self._of_markets = await needs_of_markets(self._service, lambda: asyncio.sleep(0))
+        condition, cluster = await self._condition(_SCRAPE_WAIT_S), cluster_document(self._node_service, sees_all=False)
         return [
             *cluster_needs(cluster, {}),
             *node_needs(condition, cluster, reads.log_time_now),
@@ -96,7 +96,7 @@ class NeedHandlers(Handlers):
     async def _needs_at(
         self, node_id: str, cluster: Mapping[str, Any], caller: Caller, wait_s: float
     ) -> list[dict[str, str]]:
-        is_own = node_id == self._service.node_id
+        is_own = node_id == self._node_service.node_id
         condition = await (self._condition(wait_s) if is_own else self._ask(node_id, caller, wait_s))
         if condition is None:
             detail = f"{node_id} has not told about its disk, certificates and history; ask again, and read its log"
@@ -108,7 +108,7 @@ class NeedHandlers(Handlers):
         key_id = caller.record.key_id if caller.record else ""
         question = SigningQuestion(CONDITION_PATH, f"wait_s={wait_s:.3f}", caller.address[:64], key_id)
         try:
-            answer = await self._service.peer_signatures.ask(peer, question, timeout_s=wait_s + _LATER_S)
+            answer = await self._node_service.peer_signatures.ask(peer, question, timeout_s=wait_s + _LATER_S)
             # Decode it as a plain dict, since a peer with a later release may send fields that we do not know.
             told = msgspec.json.decode(answer.body, type=dict[str, Any])
             return msgspec.convert([told.get(name) for name in Condition._fields], Condition)
@@ -116,24 +116,24 @@ class NeedHandlers(Handlers):
             return None
 
     async def _condition(self, wait_s: float) -> Condition:
-        service, gaps, filling, fills_disk = self._service, None, None, None
-        if service.status().history_fault is None:
+        node_service, gaps, filling, fills_disk = self._node_service, None, None, None
+        if node_service.status().history_fault is None:
             # If the history is not ready, `gaps` stays None, which /v1/needs reports as unknown.
             with suppress(NotReadyError):
                 extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
                 filling, fills_disk = await self._history_filling(wait_s)
                 # /v1/needs shows only the first gap. A second one only signals that there are more.
                 gaps = [(gap.after + 1, gap.up_to) for gap in extent.gaps[:2]]
-        status, tls = service.status(), service.tls
+        status, tls = node_service.status(), node_service.tls
         reserve_bytes, prefers_trading = (
-            service.config.limits.storage_reserve_bytes,
-            service.config.history.prefer_trading,
+            node_service.config.limits.storage_reserve_bytes,
+            node_service.config.history.prefer_trading,
         )
-        keeps_only_copy = len(service.cluster.nodes.members) == 1 and not prefers_trading
+        keeps_only_copy = len(node_service.cluster.nodes.members) == 1 and not prefers_trading
         return Condition(
             node_id=status.node_id,
             is_ready=status.ready,
-            missing_peers=[peer for peer in service.cluster.nodes.peers if peer not in status.connected_peers],
+            missing_peers=[peer for peer in node_service.cluster.nodes.peers if peer not in status.connected_peers],
             free_bytes=None if status.storage_full else status.storage_free_bytes or None,
             reserve_bytes=reserve_bytes,
             certificate_expires_at=None if tls is None else tls.expires_at,
@@ -142,18 +142,18 @@ class NeedHandlers(Handlers):
             history_gaps=gaps,
             history_filling=filling,
             history_fills_disk=fills_disk,
-            failing_jobs=service.jobs.failing(),
+            failing_jobs=node_service.jobs.failing(),
             log_time_ahead_s=status.log_time_ahead_s,
             connections_used=self._server().connections_used,
             low_disk_bytes=low_disk_bytes(reserve_bytes) if keeps_only_copy else None,
-            order_refusal=service.submissions.order_refusal or None,
+            order_refusal=node_service.submissions.order_refusal or None,
             prefers_trading=prefers_trading,
-            disk_advice=service.disk_advice or None,
+            disk_advice=node_service.disk_advice or None,
         )
 
     async def _history_filling(self, wait_s: float) -> tuple[str | None, bool]:
         """Returns how full the history is, if that needs an operator, and whether its disk is what limits it."""
-        config, status = self._service.config, self._service.status()
+        config, status = self._node_service.config, self._node_service.status()
         if not config.history.warn_when_filling:
             return None, False
         # A node without a disk reports no free space. A disk that is nearly full has an alert of its own.

@@ -41,7 +41,7 @@ from raftbook.serving.api.reading.query import (
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import SMALL_READING, Items
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.on_node import NodeDesk
+from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.fields import pattern_of
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN, Role
 
@@ -75,9 +75,9 @@ _NEEDS_ALL_ACCOUNTS: Final = (
 
 
 class RankingHandlers(Handlers):
-    def __init__(self, desk: NodeDesk) -> None:
-        super().__init__(desk)
-        self._pricing = Pricing(desk)
+    def __init__(self, service: NodeExchangeService) -> None:
+        super().__init__(service)
+        self._pricing = Pricing(service)
 
     @read_endpoint(
         "/v1/ranking",
@@ -95,11 +95,11 @@ class RankingHandlers(Handlers):
         for all accounts, since two rankings at different prices would reveal what each account holds.
         """
         caller = caller_of(request.scope)
-        if not is_ranking_open(self._desk) and (caller.record is None or caller.record.role is not Role.ADMIN):
+        if not is_ranking_open(self._service) and (caller.record is None or caller.record.role is not Role.ADMIN):
             raise ProblemError(409, "ranking_off", _IS_OFF)
         if query["price"] and not caller.sees_all:
             raise ProblemError(403, "forbidden", _NEEDS_ALL_ACCOUNTS)
-        await settle_read(self._desk, query)
+        await settle_read(self._service, query)
         asset = asset_in(query, self._reads.state)
         named = _named_prices(self._reads.state, query["price"])
         usual = self._reads.config.ranking
@@ -123,7 +123,7 @@ class RankingHandlers(Handlers):
                     malformed("price", f"this ranking does not use the price of {symbol}; it uses {used or 'none'}")
             earlier = await self._funded_before(since) if since else set()
             valuation = Valuation(prices, {*fee_accounts_of(self._reads.state), *without, *(earlier or ())})
-            found = await came_in_at(self._desk, log_index, _HISTORY_WAIT_S)
+            found = await came_in_at(self._service, log_index, _HISTORY_WAIT_S)
             came_in = found or {}
             unknown = [one for one in without if one and one not in holdings and one not in came_in]
             # Take the accounts out one by one, since even freeing all at once would hold up the loop.
@@ -131,7 +131,7 @@ class RankingHandlers(Handlers):
                 moved = None if found is None else came_in.pop(account, {})
                 valuation.add(account, holdings.pop(account, Held({}, {})), moved)
                 if count % SLICE_ACCOUNTS == 0:
-                    await self._desk.slices.yield_now()
+                    await self._service.slices.yield_now()
             ranking = valuation.ranking(settled=settled, named=named)
             if named:
                 listed = query["price"].replace(",", ", ")
@@ -165,7 +165,7 @@ class RankingHandlers(Handlers):
             up_to = page.complete_from - 1
         else:
             return None if page.complete_from else set()
-        came_in = await came_in_at(self._desk, up_to, _HISTORY_WAIT_S)
+        came_in = await came_in_at(self._service, up_to, _HISTORY_WAIT_S)
         return None if came_in is None else set(came_in)
 
 

@@ -1,7 +1,7 @@
 """The programs that the API for Binance's clients is tested with, each unchanged and in an environment of its own.
 
-`python -m tests.extras.binance.clients.environments` installs what is missing into the user's cache folder. `--long` adds
-those that only `make test-long` needs. All of them take about two gigabytes, and some minutes the first time.
+`python -m tests.extras.binance.clients.environments` installs what is missing into the user's cache folder. `--long`
+adds those that only `make test-long` needs. All of them take about two gigabytes, and some minutes the first time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A market maker and a taker, written with ccxt, at three nodes with money, whose leader is killed again and again.
 
-`python -m tests.extras.binance.clients.failover --seconds 600 --kill-every 60` prints what came of it. It fails if an order
-was lost or doubled, if a trade was not told, or if the balances do not add up.
+`python -m tests.extras.binance.clients.failover --seconds 600 --kill-every 60` prints what came of it. It fails if an
+order was lost or doubled, if a trade was not told, or if the balances do not add up.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ from raftbook.security.signing import (
     format_key,
     signed_headers,
 )
-from raftbook.serving.api.routes import door_with
+from raftbook.serving.api.routes import api_with
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
@@ -162,7 +162,9 @@ IN_PATHS = {
 
 
 def routes_of(app) -> list[str]:
-    return sorted(f"{method} {route.path}" for route in app.doors[-1].routes for method in route.methods - {"HEAD"})
+    return sorted(
+        f"{method} {route.path}" for route in app.interfaces[-1].routes for method in route.methods - {"HEAD"}
+    )
 
 
 async def test_every_route_is_in_the_table_of_required_roles(venue):
@@ -204,17 +206,17 @@ async def test_a_route_without_an_access_rule_fails_at_startup():
         return Response()
 
     with pytest.raises(AssertionError, match="/v1/secrets: say who may use it"):
-        door_with([Route("/v1/secrets", endpoint)], lambda app: app)
+        api_with([Route("/v1/secrets", endpoint)], lambda app: app)
 
 
-async def test_the_desk_refuses_an_unauthenticated_caller_even_if_a_door_does_not_check(venue):
-    desk = venue.app.desk
-    caller = desk.admit("127.0.0.1")
+async def test_the_desk_refuses_an_unauthenticated_caller_even_if_a_interface_does_not_check(venue):
+    exchange_service = venue.app.exchange_service
+    caller = exchange_service.admit("127.0.0.1")
     assert (caller.sees_all, caller.is_for("alice")) == (False, False)
     with pytest.raises(ProblemError, match="requires an API key"):
         caller.accounts_for(None)
     with pytest.raises(ProblemError, match="requires an API key"):
-        await desk.submit(caller, [CancelAll("alice")], 1.0)
+        await exchange_service.submit(caller, [CancelAll("alice")], 1.0)
 
 
 async def test_requests_need_no_key_when_keys_are_not_required():

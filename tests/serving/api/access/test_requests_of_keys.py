@@ -38,4 +38,4 @@ async def test_stream_commands_are_counted_even_if_they_are_refused(limits):
             await stream.say("new", request_id=number, **order(f"a{number}", account="alice"))
         for _ in range(20):
             await stream.hear()
-    assert venue.app.desk._rules.recent.by_key() == {ALICE.key_id: 20}
+    assert venue.app.exchange_service._rules.recent.by_key() == {ALICE.key_id: 20}

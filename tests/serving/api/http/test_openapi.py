@@ -47,7 +47,7 @@ async def document(http):
 
 async def test_every_route_is_described_except_static_files_and_the_stream(document):
     app = NodeApp(MemoryNode())
-    routes = app.doors[-1].routes
+    routes = app.interfaces[-1].routes
 
     described = {(path, method.upper()) for path, operations in document["paths"].items() for method in operations}
 

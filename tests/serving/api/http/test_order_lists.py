@@ -1,4 +1,4 @@
-"""Lists and trailing stops over HTTP. tests/serving/interfaces/test_every_interface.py has the rules that hold at every door."""
+"""Lists and trailing stops over HTTP. test_every_interface.py has the rules that hold at every interface."""
 
 from __future__ import annotations
 

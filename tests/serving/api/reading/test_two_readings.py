@@ -1,4 +1,4 @@
-"""At every door of a node, the decimals decide a number such as `1,500`, or it is refused with both readings."""
+"""At every interface of a node, the decimals decide a number such as `1,500`, or it is refused with both readings."""
 
 from __future__ import annotations
 
@@ -94,8 +94,8 @@ async def test_ambiguous_numbers_are_handled_the_same_by_the_stream_and_the_pyth
     async with httpx2.AsyncClient(base_url=market.url, verify=False) as http:
         await http.post("/v1/instruments", json=ETH)
     async with RaftbookClient(market.url) as client, client.session() as session:
-        for door in (session, client):
-            assert (await door.submit({"op": "new", **WHOLE}))["order"]["quantity"] == "1500"
+        for interface in (session, client):
+            assert (await interface.submit({"op": "new", **WHOLE}))["order"]["quantity"] == "1500"
         assert BOTH in (await client.submit({"op": "new", **FINE}))["detail"]
         with pytest.raises(ProblemError, match=BOTH):
             await session.submit({"op": "new", **FINE})

@@ -68,83 +68,88 @@ async def binary(key=ADMIN, *, is_upgraded=True, subprotocols=("other", "raftboo
 
 
 async def test_a_binary_answer_has_the_order_state_and_events_as_integers_in_instrument_units():
-    async with binary() as door:
-        assert door.stream.connection.subprotocol == "raftbook.binary.1"
-        assert door.stream.connection.response.headers["Raftbook-Newest-Level"] == str(NEWEST_LEVEL)
-        kind, request_id, origin, sequence, log_index, timestamp, state, events, warning = await door.ask(order())
-        assert (kind, request_id, origin, warning) == (ACCEPTED, 0, door.venue.node, None)
-        assert (sequence, log_index) == (door.venue.service.taken, door.venue.service.state.index)
+    async with binary() as interface:
+        assert interface.stream.connection.subprotocol == "raftbook.binary.1"
+        assert interface.stream.connection.response.headers["Raftbook-Newest-Level"] == str(NEWEST_LEVEL)
+        kind, request_id, origin, sequence, log_index, timestamp, state, events, warning = await interface.ask(order())
+        assert (kind, request_id, origin, warning) == (ACCEPTED, 0, interface.venue.node, None)
+        assert (sequence, log_index) == (interface.venue.service.taken, interface.venue.service.state.index)
         assert state == [1, "a1", "alice", "ACME", 1, 1, 1, False, 10025, 5, 0, 5, 0, 1, None, None, 5, None, 1]
         assert events == [[1, "ACME", 2, log_index, timestamp, state, None, False, None]]
 
-        await door.venue.submit(AddInstrument("NEW", 4, 3, Number(5, 4), Number(1, 2)))
-        await door.ask(order("a2"))
-        assert door.instruments == [[INSTRUMENT, "ACME", 2, 0, 1, 1], [INSTRUMENT, "NEW", 4, 3, 5, 10]]
+        await interface.venue.submit(AddInstrument("NEW", 4, 3, Number(5, 4), Number(1, 2)))
+        await interface.ask(order("a2"))
+        assert interface.instruments == [[INSTRUMENT, "ACME", 2, 0, 1, 1], [INSTRUMENT, "NEW", 4, 3, 5, 10]]
 
 
 async def test_an_unknown_binary_version_falls_back_to_the_ordinary_stream():
-    async with binary(subprotocols=["raftbook.binary.2"]) as door:
-        assert door.stream.connection.subprotocol is None
-        assert await door.stream.ask("ping", encoding="cbor") == {"type": "pong"}
+    async with binary(subprotocols=["raftbook.binary.2"]) as interface:
+        assert interface.stream.connection.subprotocol is None
+        assert await interface.stream.ask("ping", encoding="cbor") == {"type": "pong"}
 
 
 async def test_json_and_binary_share_a_connection_and_keep_their_order():
-    async with binary() as door:
-        door.venue.service.stall()
-        await door.send(order("a1"))
-        await door.stream.say("cancel", account="alice", client_order_id="a1", request_id=0)
-        assert await door.stream.ask("ping") == {"type": "pong"}
-        door.venue.service.resume()
-        assert (await door.hear())[0][0] == ACCEPTED
-        assert (await door.stream.hear())["report"]["order"]["status"] == "canceled"
+    async with binary() as interface:
+        interface.venue.service.stall()
+        await interface.send(order("a1"))
+        await interface.stream.say("cancel", account="alice", client_order_id="a1", request_id=0)
+        assert await interface.stream.ask("ping") == {"type": "pong"}
+        interface.venue.service.resume()
+        assert (await interface.hear())[0][0] == ACCEPTED
+        assert (await interface.stream.hear())["report"]["order"]["status"] == "canceled"
 
 
 async def test_an_order_is_valid_for_five_seconds_unless_it_sets_not_after():
-    async with binary() as door:
-        door.venue.service.entry_takes_ns = 6 * 10**9
-        assert (await door.ask(order("a1")))[7][0][6] == "submission_expired"
-        assert (await door.ask(order("a2", not_after=START_TIME + 60 * 10**9)))[0] == ACCEPTED
+    async with binary() as interface:
+        interface.venue.service.entry_takes_ns = 6 * 10**9
+        assert (await interface.ask(order("a1")))[7][0][6] == "submission_expired"
+        assert (await interface.ask(order("a2", not_after=START_TIME + 60 * 10**9)))[0] == ACCEPTED
 
 
 async def test_a_client_that_does_not_wait_gets_the_origin_and_sequence_of_its_submission():
-    async with binary() as door:
-        assert await door.ask(order(), wait_ms=0) == [PENDING, 0, door.venue.node, door.venue.service.taken]
+    async with binary() as interface:
+        assert await interface.ask(order(), wait_ms=0) == [
+            PENDING,
+            0,
+            interface.venue.node,
+            interface.venue.service.taken,
+        ]
 
 
 async def test_a_key_cannot_trade_for_other_accounts_or_see_its_counterparty():
-    async with binary(ALICE) as door:
-        assert (await door.ask(order("b0", "bob")))[2]["code"] == "forbidden"
-        await door.venue.submit(decode_command(order("secret", "bob", side=2)))
-        answer = await door.ask(order())
+    async with binary(ALICE) as interface:
+        assert (await interface.ask(order("b0", "bob")))[2]["code"] == "forbidden"
+        await interface.venue.submit(decode_command(order("secret", "bob", side=2)))
+        answer = await interface.ask(order())
         assert answer[7][1][8:] == [1, None, None, 2, "a1", "alice", 1, False]
         assert not any(word in msgspec.msgpack.encode(answer) for word in (b"bob", b"secret"))
 
 
 async def test_an_unauthenticated_connection_cannot_trade_and_gets_no_instruments():
-    async with binary(None) as door:
-        assert (await door.ask(order()))[2]["code"] == "unauthenticated"
-        assert (door.instruments, door.venue.service.state.exchange.orders("alice")) == ([], [])
+    async with binary(None) as interface:
+        assert (await interface.ask(order()))[2]["code"] == "unauthenticated"
+        assert (interface.instruments, interface.venue.service.state.exchange.orders("alice")) == ([], [])
 
 
 async def test_an_order_that_needs_a_higher_feature_level_is_refused():
-    async with binary(is_upgraded=False) as door:
-        await door.send(order("a/1"), order("a1"))
-        refusal, report = await door.hear(2)
+    async with binary(is_upgraded=False) as interface:
+        await interface.send(order("a/1"), order("a1"))
+        refusal, report = await interface.hear(2)
         assert (refusal[:2], refusal[2]["code"], report[:2]) == ([ERROR, 0], "feature_not_enabled", [ACCEPTED, 1])
 
 
 async def test_commands_beyond_the_limit_of_the_connection_are_refused():
-    async with binary(max_outstanding_per_connection=2) as door:
-        await door.send(*[order(f"a{number}") for number in range(3)])
-        answers = await door.hear(3)
+    async with binary(max_outstanding_per_connection=2) as interface:
+        await interface.send(*[order(f"a{number}") for number in range(3)])
+        answers = await interface.hear(3)
         assert [answer[:2] for answer in answers] == [[ERROR, 2], [ACCEPTED, 0], [ACCEPTED, 1]]
         assert answers[0][2]["code"] == "busy"
 
 
 async def test_answers_to_a_thousand_commands_are_split_across_messages():
-    async with binary() as door:
-        await door.send(*[order(f"a{number}") for number in range(1_000)])
-        assert len(msgspec.msgpack.decode(first := await door.stream.connection.recv())) < 1_000
+    async with binary() as interface:
+        await interface.send(*[order(f"a{number}") for number in range(1_000)])
+        assert len(msgspec.msgpack.decode(first := await interface.stream.connection.recv())) < 1_000
         assert len(first) < 66_000
 
 
@@ -159,14 +164,14 @@ async def test_answers_to_a_thousand_commands_are_split_across_messages():
     ],
 )
 async def test_an_invalid_command_is_refused_and_the_rest_of_its_message_is_entered(command, detail):
-    async with binary() as door:
-        taken = door.venue.service.taken
-        await door.send(order("a1"), command, order("a2"))
-        refusal, *reports = await door.hear(3)
+    async with binary() as interface:
+        taken = interface.venue.service.taken
+        await interface.send(order("a1"), command, order("a2"))
+        refusal, *reports = await interface.hear(3)
         assert (refusal[:2], refusal[2]["status"], refusal[2]["code"]) == ([ERROR, 1], 400, "malformed")
         assert detail in refusal[2]["detail"]
         assert [report[:2] for report in reports] == [[ACCEPTED, 0], [ACCEPTED, 2]]
-        assert door.venue.service.taken == taken + 2
+        assert interface.venue.service.taken == taken + 2
 
 
 GOOD = [0, None, order()]
@@ -189,38 +194,38 @@ GOOD = [0, None, order()]
     ids=lambda value: value if isinstance(value, str) else "",
 )
 async def test_a_malformed_message_is_refused_as_a_whole(message, fault):
-    async with binary() as door:
-        taken = door.venue.service.taken
-        await door.stream.connection.send(message)
-        ((kind, request_id, problem),) = await door.hear()
-        assert (kind, request_id, problem["code"], door.venue.service.taken) == (ERROR, None, "malformed", taken)
+    async with binary() as interface:
+        taken = interface.venue.service.taken
+        await interface.stream.connection.send(message)
+        ((kind, request_id, problem),) = await interface.hear()
+        assert (kind, request_id, problem["code"], interface.venue.service.taken) == (ERROR, None, "malformed", taken)
         assert fault in problem["detail"]
 
 
 async def test_sixteen_messages_in_a_row_without_a_valid_command_end_the_connection():
-    async with binary() as door:
+    async with binary() as interface:
         for number in range(20):
-            await door.send(order(f"a{number}"), b"")
-            await door.hear(2)
+            await interface.send(order(f"a{number}"), b"")
+            await interface.hear(2)
         for _ in range(15):
-            await door.ask(b"")
-        await door.send(b"")
-        await door.stream.connection.wait_closed()
-        assert door.stream.connection.close_code == 1008
+            await interface.ask(b"")
+        await interface.send(b"")
+        await interface.stream.connection.wait_closed()
+        assert interface.stream.connection.close_code == 1008
 
 
 @pytest.mark.wide
 @pytest.mark.parametrize("seed", seeds(6, quick=1))
 async def test_every_command_of_a_damaged_message_gets_one_answer_and_no_junk_enters_the_log(seed):
     random, commands = Random(seed), OrderFlow(seed, exotic_share=0.3)
-    async with binary() as door:
+    async with binary() as interface:
         for _ in range(150):
             whole = cbor2.dumps([[at, None, encode_command(next(commands))] for at in range(3)])
-            await door.stream.connection.send(damaged(whole, random))
-            await door.stream.connection.send(cbor2.dumps([[2**40, None, encode_command(CancelAll("nobody"))]]))
-            answers = await door.hear()
+            await interface.stream.connection.send(damaged(whole, random))
+            await interface.stream.connection.send(cbor2.dumps([[2**40, None, encode_command(CancelAll("nobody"))]]))
+            answers = await interface.hear()
             while answers[-1][1] != 2**40:
-                answers += await door.hear()
+                answers += await interface.hear()
             assert len(answers) == (2 if answers[0][1] is None else 4) or PENDING in [one[0] for one in answers]
             assert all(one[2]["code"] == "malformed" for one in answers if one[0] == ERROR)
             assert all(one[7][0][6] != "malformed" for one in answers if one[0] == REJECTED)
@@ -231,14 +236,14 @@ async def test_every_command_of_a_damaged_message_gets_one_answer_and_no_junk_en
 @pytest.mark.parametrize("seed", seeds(4, quick=1))
 async def test_binary_answers_decode_to_the_same_reports_as_json_answers(key, seed):
     flow, reader, kinds = OrderFlow(seed, exotic_share=0.3, backed=["SPOT"]), AnswerReader(), set()
-    async with binary(key) as door, binary(key) as twin:
+    async with binary(key) as interface, binary(key) as twin:
         for number, command in enumerate(islice(flow, 300)):
             if not isinstance(command, OF_TRADERS) or command.account not in ("alice", "bob"):
-                door.venue.service.execute(command)
+                interface.venue.service.execute(command)
                 twin.venue.service.execute(command)
                 continue
-            await door.stream.connection.send(cbor2.dumps([[number, None, encode_command(command)]]))
-            (answer,) = reader.read(await door.stream.connection.recv())
+            await interface.stream.connection.send(cbor2.dumps([[number, None, encode_command(command)]]))
+            (answer,) = reader.read(await interface.stream.connection.recv())
             expected = await twin.stream.ask(**command_to_json(command), request_id=number)
             assert msgspec.json.encode(answer) == msgspec.json.encode(expected)
             kinds |= {event["event"] for event in answer["report"]["events"]}
@@ -262,10 +267,10 @@ async def test_a_rejection_is_decoded_only_if_it_may_need_a_warning(monkeypatch)
         return warnings_of(self, reports)
 
     monkeypatch.setattr(ReportWarnings, "of", counted)
-    async with binary() as door:
-        await door.ask(order())
+    async with binary() as interface:
+        await interface.ask(order())
         cancel = encode_command(CancelOrder("alice", None, "a1"))
-        assert [(await door.ask(cancel))[0] for _ in range(2)] == [ACCEPTED, REJECTED]
+        assert [(await interface.ask(cancel))[0] for _ in range(2)] == [ACCEPTED, REJECTED]
         assert asked == []
-        answer = await door.ask(encode_command(CancelOrder("alicee", None, "a1")))
+        answer = await interface.ask(encode_command(CancelOrder("alicee", None, "a1")))
         assert "did you mean alice" in answer[-1]

@@ -12,7 +12,7 @@ from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.formats.json import command_from_fields, command_to_json, dumps
 from raftbook.serving.api.stream.requests import command_fields, label_of, read_frame, read_plain_command
 from raftbook.serving.server.formats.frames import Encoding
-from raftbook.serving.service.request import DeskRequest, random_client_order_id
+from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from tests.support.strategies import commands, new_orders
 
 NEW = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "5", "price": "1.20", "client_order_id": "c1"}
@@ -24,7 +24,7 @@ def carefully(data: bytes):
         frame = read_frame(data, Encoding.JSON)
         fields, wait_s, _ = command_fields(frame)
         command = command_from_fields(frame.op, fields, generate_client_order_id=random_client_order_id)
-        return DeskRequest(command, wait_s, label_of(frame))
+        return CommandRequest(command, wait_s, label_of(frame))
     except (InvalidCommandError, ProblemError) as error:
         return str(error)
 

@@ -12,7 +12,7 @@ import time
 from typing import TYPE_CHECKING, Final
 
 from raftbook.cluster.offline import StoredNode
-from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface
 from raftbook.formats.json import command_from_fields
 from tests.support import quoting
 from tests.system.chaos.chaos import Chaos
@@ -77,7 +77,10 @@ async def _live(
     outcome = Outcome(plan.seed, PARTICIPANTS)
     with Venue(folder, plan, capabilities, release) as venue, judging(venue, outcome):
         traders = Traders(venue)
-        async with venue.opened() as leader, HttpDoor(venue, traders.ledger, api_key=venue.keys[OPERATOR]) as operator:
+        async with (
+            venue.opened() as leader,
+            HttpInterface(venue, traders.ledger, api_key=venue.keys[OPERATOR]) as operator,
+        ):
             if any("trade" in trader.steps for trader in plan.traders):
                 await offer_shares(operator, leader)
             chaos = ParticipantChaos(venue, Observer(leader), capabilities, outcome, traders, is_strict=is_strict)
@@ -95,7 +98,7 @@ async def _live(
     return outcome
 
 
-async def offer_shares(operator: HttpDoor, node_id: str) -> None:
+async def offer_shares(operator: HttpInterface, node_id: str) -> None:
     order = {"symbol": "ACME", "account": HOUSE, "side": "sell", "price": OFFER, "quantity": "1000000"}
     records = operator.ledger.add([command_from_fields("new", {**order, "client_order_id": "offer"})])
     (attempt,) = await operator.send(node_id, records, wait_s=DEADLINE_S)
@@ -251,7 +254,7 @@ class ParticipantChaos(Chaos):
                     f"delay, {name}", lambda one: checks.late_book(looks_since(one, began), changes), self._ours
                 )
 
-    async def check_books(self, operator: HttpDoor) -> None:
+    async def check_books(self, operator: HttpInterface) -> None:
         """All nodes, instances and live books come to the same book, which does not go stale in a quiet market."""
         traders, venue = self._traders, self._venue
         await traders.rest()
@@ -277,7 +280,7 @@ class ParticipantChaos(Chaos):
         await asyncio.sleep(QUIET_S)
         self._check("truth, quiet market", lambda one: checks.false_alarm(traders.looks_since(one, since)), self._ours)
 
-    async def check_fills(self, operator: HttpDoor) -> None:
+    async def check_fills(self, operator: HttpInterface) -> None:
         """Compares the history with the fills that each instance has checked since its last start."""
         venue, leader = self._venue, operator.at(self.leader)
         for name in sorted({trader.instance for trader in self._ours} - {None}):

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
-from raftbook.extras.local_cluster.interfaces import HttpDoor
+from raftbook.extras.local_cluster.interfaces import HttpInterface
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.extras.local_cluster.log_check import check_logs, read_log
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
@@ -89,7 +89,7 @@ async def play_round(programs: Sequence[Program], folder: Path, release: Earlier
     with Venue(folder, plan, probe(), release, node_count=1 if is_limited else 3) as venue, judging(venue, outcome):
         limits = replace(venue.config.limits, key_requests_per_s=RATE_LIMIT if is_limited else 0)
         venue.config = replace(venue.config, limits=limits)
-        async with venue.opened() as leader, HttpDoor(venue, ledger, api_key=venue.keys[OPERATOR]) as operator:
+        async with venue.opened() as leader, HttpInterface(venue, ledger, api_key=venue.keys[OPERATOR]) as operator:
             await offer_shares(operator, leader)
             if any(program.link_bytes_per_s for program in programs):
                 await _fill_deep_book(operator, leader)
@@ -122,7 +122,7 @@ async def play_round(programs: Sequence[Program], folder: Path, release: Earlier
     return result
 
 
-async def _fill_deep_book(operator: HttpDoor, node_id: str) -> None:
+async def _fill_deep_book(operator: HttpInterface, node_id: str) -> None:
     order = {"symbol": DEEP_SYMBOL, "account": HOUSE, "side": "buy", "quantity": "1"}
     records = operator.ledger.add(
         command_from_fields("new", {**order, "price": str(1 + number % 50), "client_order_id": f"deep{number}"})
