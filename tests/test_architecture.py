@@ -167,8 +167,8 @@ ENTRY_POINTS = {
         "raftbook.extras.sandbox.memory.exchange",
     },
     "raftbook.__main__": {"cli.main"},
-    "raftbook.formats.order_files": {"raftbook.extras.files.orders"},
-    "raftbook.formats.price_files": {"raftbook.extras.files.prices"},
+    "raftbook.formats.order_files": {f"raftbook.extras.files.orders.{name}" for name in ("lines", "reader")},
+    "raftbook.formats.price_files": {f"raftbook.extras.files.prices.{name}" for name in ("recording", "symbols")},
     "raftbook.serving.extras": {
         *(f"{BINANCE}.api", f"{FIX}.acceptor", "raftbook.extras.classroom.endpoint"),
         *(f"{API}.http.endpoint", "raftbook.serving.server.entrance", "raftbook.serving.service.on_node"),

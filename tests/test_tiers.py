@@ -13,7 +13,14 @@ TESTS = Path(__file__).parent
 
 @pytest.mark.parametrize(
     "folder",
-    ["binance/clients", "browser", "cluster/replication/pysyncobj_faults", "examples", "sandbox/running", "system"],
+    [
+        "extras/binance/clients",
+        "browser",
+        "cluster/replication/pysyncobj_faults",
+        "examples",
+        "extras/sandbox/running",
+        "system",
+    ],
 )
 def test_every_test_file_in_a_slow_folder_declares_its_tier(folder):
     """A new file in these folders must not become quick by mistake."""
@@ -47,7 +54,7 @@ def test_every_path_listed_as_optional_exists():
         ("system/test_failover.py", True),
         ("system/test_partitions.py", True),
         ("system/test_storm.py", False),
-        ("maker/test_maker.py", False),
+        ("extras/maker/test_maker.py", False),
     ],
 )
 def test_make_test_collects_only_files_that_may_contain_quick_tests(file, is_read):

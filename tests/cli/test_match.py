@@ -15,8 +15,8 @@ from typer.testing import CliRunner
 
 from cli.extras.files.matcher import Matcher
 from cli.main import app
-from raftbook.extras.files.orders import Line, OrderFileReader
-from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
+from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, Line
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import CHUNK_BYTES, read_batches
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]

@@ -19,7 +19,7 @@ from cli.extras.files.bulk_submission import BulkSubmission, LostAnswers
 from cli.extras.files.order_file import OrderFile
 from cli.main import app
 from raftbook.client import RaftbookClient, connect
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.json import value_of_field
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 from tests.cli.command_line import PROJECT_ROOT, SMALL_RESERVE, environment

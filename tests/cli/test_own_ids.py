@@ -14,7 +14,7 @@ from cli.extras.files.bulk_submission import LostAnswers, _from_pipe
 from cli.extras.files.order_file import OrderFile
 from cli.main import app
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 
 NAMES = "op,order_id,side,quantity,price,account\n"
 TWO = "new,2,buy,1,50,ann\nnew,1,buy,1,51,ann\n"

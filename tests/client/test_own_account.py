@@ -188,7 +188,7 @@ async def in_one_request(client, commands):
 
 def delay_reads(client, failures=0):
     """Returns the paths of the client's reads. Each takes 0.1 s, and the first ones fail."""
-    get, paths = client.get, []
+    get, paths = client._connection.get, []
 
     async def slow(path):
         paths.append(path)
@@ -197,7 +197,7 @@ def delay_reads(client, failures=0):
             raise UnreachableError("no answer")
         return await get(path)
 
-    client.get = slow
+    client._connection.get = slow
     return paths
 
 

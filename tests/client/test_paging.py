@@ -124,14 +124,14 @@ async def test_a_full_depth_book_has_the_same_format_as_a_limited_book(client, s
 
 async def test_a_whole_book_comes_from_another_node_if_the_first_dies_midway(client, nodes, monkeypatch):
     await client.submit_many([new("a0"), new("a1")])
-    whole, at = await client.book("ACME", level=3), client.at
+    whole, at = await client.book("ACME", level=3), client._connection.at
 
     def after_a_death(url):
         if url == nodes.first:
             nodes.kill_first()
         return at(url)
 
-    monkeypatch.setattr(client, "at", after_a_death)
+    monkeypatch.setattr(client._connection, "at", after_a_death)
     monkeypatch.setattr(reads, "DEFAULT_DEPTHS", {3: 1})
     monkeypatch.setattr("raftbook.serving.api.http.market.MAX_BOOK_ORDERS", 1)
     assert (await client.book("ACME", level=3, depth="all"), client.url) == (whole, nodes.second)

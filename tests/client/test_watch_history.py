@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import asynccontextmanager
 from itertools import combinations_with_replacement, pairwise, product
 from types import SimpleNamespace
 
@@ -23,18 +24,25 @@ class Page(list):
 
 
 class Node:
-    """A client at a node whose history has the fills from `kept_from` on. It is complete from `complete_from` on."""
+    """A connection to a node whose history has the fills from `kept_from` on. `complete_from` is as in pages."""
 
     def __init__(self, kept_from=0, *others, complete_from=None):
-        self.kept_from, self.complete_from, self.urls = kept_from, complete_from or kept_from or None, others
+        self.kept_from, self.complete_from, self.nodes = kept_from, complete_from or kept_from or None, others
         self.is_down, self.asked_at = False, []
-        self._http = SimpleNamespace(outcomes=None, clock=SimpleNamespace(now_ns=lambda: 0), is_closed=False)
+        self.http = SimpleNamespace(outcomes=None, clock=SimpleNamespace(now_ns=lambda: 0), is_closed=False)
 
-    async def _each_node(self):
-        for other in self.urls:
-            yield other
+    @asynccontextmanager
+    async def answering_urls(self):
+        async def each():
+            for other in self.nodes:
+                yield other
 
-    async def _read(self, path, *, account, order_id):
+        yield each()
+
+    def at(self, other):
+        return other
+
+    async def read(self, path, *, account, order_id):
         assert (path, account) == ("/v1/fills", "amy")
         self.asked_at.append(asyncio.get_running_loop().time())
         if self.is_down:
@@ -67,7 +75,7 @@ def pages_read(monkeypatch):
 
 
 async def history(node, start, seen, index, order_id=None):
-    watch = Watch(node, [], 1, None)
+    watch = Watch(None, node, [], 1, None)
     watch._state = AccountState("amy", start)
     watch._state.index = seen
     return [fill["log_index"] for fill in await watch._history(index, order_id)]

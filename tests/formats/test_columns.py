@@ -12,10 +12,11 @@ from typer.testing import CliRunner
 from cli.main import app
 from raftbook.errors import InvalidCommandError, RaftbookError
 from raftbook.extras.classroom.roster import read_roster
-from raftbook.extras.files.orders import OrderFileReader, order_columns
+from raftbook.extras.files.orders import order_columns
 from raftbook.extras.files.orders.lines import Line, id_of_line
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import command_of
-from raftbook.extras.files.prices import read_recording
+from raftbook.extras.files.prices.recording import read_recording
 from raftbook.formats.json import KeptConditions
 from tests.extras.files.orders.made_workbooks import workbook
 

@@ -29,8 +29,9 @@ from raftbook.errors import (
     PriceFileError,
     SnapshotError,
 )
-from raftbook.extras.files.orders import OrderFileReader, with_decided_numbers
-from raftbook.extras.files.prices import read_recording
+from raftbook.extras.files.orders.lines import with_decided_numbers
+from raftbook.extras.files.orders.reader import OrderFileReader
+from raftbook.extras.files.prices.recording import read_recording
 from raftbook.extras.fix.codec.codec import FieldError, GarbledError, Reader, TooLongError, framed_bytes
 from raftbook.extras.fix.codec.orders import ORDER_KINDS, RefusedError, translated
 from raftbook.extras.simulator.world.disk import SimulatedDisk

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 
+from raftbook.client import IncompleteWarning
 from raftbook.engine import CorrectSettlement, Number, PayDividend
 from raftbook.errors import InvalidNoteError, NoQuorumError
 from raftbook.notary.notes import Signer
@@ -131,7 +132,8 @@ async def test_no_voter_signs_a_fill_inside_a_history_gap_even_if_it_knows_the_t
     first, second, third = venue.nodes.values()
     with first.by_snapshot(), second.by_snapshot(), third.by_snapshot():
         venue.enter(*TRADE)
-    assert len(await client.fills(account="alice")) == 1
+    with pytest.warns(IncompleteWarning):
+        assert len(await client.fills(account="alice")) == 1
     assert await refusal(client.fill_receipt(1)) == (404, "not_held")
 
 

@@ -48,7 +48,7 @@ from raftbook.basics.systems import state_folder
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.client.pipelining import MAY_BE_OWN_COPY, retried
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
-from raftbook.extras.files.orders import Line
+from raftbook.extras.files.orders.lines import Line
 from raftbook.formats.json import value_of_field
 from raftbook.vocabulary.types import Reason
 

@@ -54,7 +54,7 @@ def match(
     from cli.display.errors import ExitCode, WrongUsageError, tell
     from cli.extras.files.matcher import Matcher
     from raftbook.errors import InvalidCommandError
-    from raftbook.extras.files.orders import OrderFileReader
+    from raftbook.extras.files.orders.reader import OrderFileReader
     from raftbook.extras.files.orders.streams import read_batches
     from raftbook.formats.json import dumps
 

@@ -13,8 +13,7 @@ from cli.common.local_engine import ORIGIN, book_of, execute
 from raftbook.basics.near_names import nearest
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import Line
-from raftbook.extras.files.orders.lines import id_of_line, with_checked_assets
+from raftbook.extras.files.orders.lines import Line, id_of_line, with_checked_assets
 from raftbook.formats.json import (
     Json,
     admitted,

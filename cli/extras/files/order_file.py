@@ -26,7 +26,8 @@ from cli.display.errors import WrongUsageError, tell
 from raftbook.basics.systems import read_when_ready
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import Line, OrderFileReader, with_decided_numbers
+from raftbook.extras.files.orders.lines import Line, with_decided_numbers
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import CHUNK_BYTES, command_of, read_batches
 from raftbook.formats.json import Json, KeptConditions
 from raftbook.formats.json.typed.iso_times import mistaken_unit

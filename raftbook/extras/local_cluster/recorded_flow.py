@@ -5,7 +5,7 @@ from itertools import chain, count
 from pathlib import Path
 
 from raftbook.errors import ConfigError, InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import command_of, read_batches
 from raftbook.formats.json import KeptConditions
 from raftbook.vocabulary.commands import Command

@@ -25,7 +25,8 @@ from raftbook.cluster.config.cluster import (
 )
 from raftbook.cluster.config.cluster_file import parse_config, read_named, shipped_configs
 from raftbook.errors import AddressInUseError, ConfigError, InvalidCommandError
-from raftbook.extras.files.prices import Recording, assets_of, read_recording
+from raftbook.extras.files.prices.recording import Recording, read_recording
+from raftbook.extras.files.prices.symbols import assets_of
 from raftbook.extras.local_cluster.local_cluster import are_free
 from raftbook.extras.sandbox.market.exchange_info import check_symbols, read_exchange_info
 from raftbook.extras.sandbox.market.markets import (

@@ -73,10 +73,14 @@ def api_of_node(
     node_service: Node,
     *sources: Metrics,
     server: Callable[[], ServerFigures] = ServerFigures,
+    has_peers: bool = True,
 ) -> Interface:
-    """Builds the /v1 API of a node. `sources` supply additional metrics of the process."""
+    """Builds the /v1 API of a node. `sources` supply additional metrics of the process.
+
+    `has_peers` is false for an exchange in memory, whose members never change.
+    """
     tape = TapeHandlers(service, node_service)
-    members = MembersWatch(node_service)
+    members = MembersWatch(node_service, may_change=has_peers)
     stream = Stream(service, Watches(ClusterWatch(node_service), CheckpointWatch(node_service, tape), members))
     needs = NeedHandlers(service, node_service, server)
     metrics = MetricsHandlers(

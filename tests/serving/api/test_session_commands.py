@@ -12,7 +12,7 @@ import pytest
 import raftbook
 from raftbook.client import documents
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.binary import SUBPROTOCOL
 from raftbook.formats.json import command_from_json
 from raftbook.vocabulary.command_bytes import encode_logged

@@ -19,8 +19,3 @@ decimals of the instrument. Market data is refused.
 
 Pure: bytes in, values out.
 """
-
-from raftbook.extras.files.orders.lines import Line, with_decided_numbers
-from raftbook.extras.files.orders.reader import OrderFileReader
-
-__all__ = ["Line", "OrderFileReader", "with_decided_numbers"]

@@ -16,8 +16,3 @@ The format is recognised by the content, never by the file's name:
 A file may be packed with zip or gzip, or saved by a spreadsheet. It is read as a stream, except for a workbook.
 Irregular rows are skipped or repaired, and `Recording.notes` counts them.
 """
-
-from raftbook.extras.files.prices.recording import Recording, is_price_file, read_recording
-from raftbook.extras.files.prices.symbols import assets_of
-
-__all__ = ["Recording", "assets_of", "is_price_file", "read_recording"]

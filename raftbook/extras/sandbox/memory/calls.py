@@ -61,7 +61,7 @@ class Calls:
         self._service.slices.may_fork = False  # Never fork the user's process. Blocking the loop is harmless here.
         # Turn off the stale-feed check: its timer would keep firing while a call waits on an idle feed.
         self._service.stale_notices.may_go_stale = False
-        router = api_of_node(self._service, node_service).app
+        router = api_of_node(self._service, node_service, has_peers=False).app
         assert isinstance(router, Router)
         self._router = router
         self._target = lru_cache(_TARGETS_KEPT)(self._read_target)

@@ -16,7 +16,8 @@ INTERVAL_S: Final = 1.0
 class MembersWatch:
     """Sends `members` to all connections when the API addresses change. HTTP answers have `version` in a header."""
 
-    def __init__(self, node_service: Node) -> None:
+    def __init__(self, node_service: Node, *, may_change: bool) -> None:
+        self._may_change = may_change
         self._node_service = node_service
         self._outlets: set[Outlet] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -26,7 +27,7 @@ class MembersWatch:
 
     def add(self, outlet: Outlet) -> None:
         self._outlets.add(outlet)
-        if self._timer is None:
+        if self._timer is None and self._may_change:
             self._review(self.version())
 
     def remove(self, outlet: Outlet) -> None:

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cli.extras.files.matcher import Matcher
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.json import parse_instrument_spec
 from tests.extras.files.orders.test_forms import faults
 

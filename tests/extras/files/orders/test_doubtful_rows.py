@@ -9,7 +9,7 @@ from datetime import date
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 
 
 def doubts(more_names: str, *rows: str, allows_doubtful: bool = False) -> tuple[list[str], list[str]]:

@@ -7,7 +7,8 @@ import json
 import pytest
 
 from cli.extras.files.matcher import Matcher
-from raftbook.extras.files.orders import Line, OrderFileReader
+from raftbook.extras.files.orders.lines import Line
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.fix.codec import fields
 from raftbook.extras.fix.codec.codec import FieldError, parse
 from raftbook.extras.fix.codec.orders import OrderRequest

@@ -10,8 +10,8 @@ import tracemalloc
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader, with_decided_numbers
-from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
+from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, with_decided_numbers
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.json import command_from_json
 from raftbook.formats.json.decimals import Decimals
 from tests.extras.files.orders.made_workbooks import workbook

@@ -7,8 +7,9 @@ import gzip
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader, unpacking, unseen
+from raftbook.extras.files.orders import unpacking, unseen
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
+from raftbook.extras.files.orders.reader import OrderFileReader
 from tests.extras.files.orders.made_workbooks import workbook
 
 NAMES, ROW = b"symbol,side,quantity,price\n", b"ACME,buy,1,100\n"

@@ -9,7 +9,8 @@ import pytest
 
 from cli.extras.files.matcher import Matcher
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import Line, OrderFileReader, with_decided_numbers
+from raftbook.extras.files.orders.lines import Line, with_decided_numbers
+from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.json import command_from_json
 from raftbook.formats.json.decimals import ExchangeDecimals
 from raftbook.formats.json.typed.units import fits

@@ -10,7 +10,7 @@ from zipfile import ZipFile
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders import OrderFileReader
+from raftbook.extras.files.orders.reader import OrderFileReader
 from tests.extras.files.orders.made_workbooks import Hidden, binary_workbook, open_document, workbook, zipped
 from tests.extras.files.orders.test_forms import ALICE, faults, read
 

@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 
 from raftbook.errors import ConfigError, PriceFileError
-from raftbook.extras.files.prices import read_recording
+from raftbook.extras.files.prices.recording import read_recording
 from raftbook.extras.files.prices.times import TimeReader
 from raftbook.extras.sandbox.options import Options
 from raftbook.extras.sandbox.plan import plan_of

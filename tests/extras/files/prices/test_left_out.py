@@ -10,7 +10,7 @@ import pytest
 from pyarrow import parquet
 
 from raftbook.errors import PriceFileError
-from raftbook.extras.files.prices import read_recording
+from raftbook.extras.files.prices.recording import read_recording
 from raftbook.extras.files.prices.table import Table
 from tests.extras.files.orders.made_workbooks import workbook
 

@@ -7,7 +7,7 @@ from itertools import pairwise
 
 import pytest
 
-from raftbook.extras.files.prices import is_price_file, read_recording
+from raftbook.extras.files.prices.recording import is_price_file, read_recording
 
 pytestmark = pytest.mark.campaign
 

@@ -16,7 +16,9 @@ import pytest
 from pyarrow import feather, parquet
 
 from raftbook.errors import PriceFileError
-from raftbook.extras.files.prices import assets_of, is_price_file, read_recording, sources
+from raftbook.extras.files.prices import sources
+from raftbook.extras.files.prices.recording import is_price_file, read_recording
+from raftbook.extras.files.prices.symbols import assets_of
 from tests.extras.files.orders.made_workbooks import workbook, zipped
 
 START = 1621382400
