@@ -58,7 +58,7 @@ def test_unpackings_assertions_and_single_terms_have_no_drops(drops_of, statemen
 
 @pytest.mark.parametrize(
     ("part", "module"),
-    [("engine", "engine.trading.triggers"), ("member", "cluster.member.proposer"), ("desk", "serving.desk.keys")],
+    [("engine", "engine.trading.triggers"), ("member", "cluster.member.proposer"), ("service", "serving.service.keys")],
 )
 def test_a_folder_has_its_modules_and_each_of_its_patterns_finds_tests(part, module):
     assert module in FOLDERS[part].code

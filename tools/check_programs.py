@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import doctest
 import json
 import re
 import subprocess
@@ -22,9 +21,9 @@ PYRIGHT: Final = PROJECT_FOLDER / "tools/pages/node_modules/.bin/pyright"
 def embedded_programs() -> Iterator[tuple[str, str]]:
     """Yields a name and the code of each program in the README, and of each notebook."""
     readme = (PROJECT_FOLDER / "README.md").read_text(encoding="utf-8")
-    for block in re.finditer(r"(?ms)^```(python|pycon)\n(.*?)^```", readme):
+    for block in re.finditer(r"(?ms)^```python\n(.*?)^```", readme):
         line = readme.count("\n", 0, block.start()) + 1
-        yield f"readme_line_{line}", doctest.script_from_examples(block[2]) if block[1] == "pycon" else block[2]
+        yield f"readme_line_{line}", block[1]
     for file in PROJECT_FOLDER.glob("examples/*.ipynb"):
         cells = json.loads(file.read_bytes())["cells"]
         yield f"notebook_{file.stem}", "\n".join("".join(one["source"]) for one in cells if one["cell_type"] == "code")

@@ -64,6 +64,7 @@ def begin_again(cursor):
 
 
 async def copy_sales():
+    cursor = None
     while True:
         try:
             (cursor,) = database.execute("SELECT cursor FROM position").fetchone()
@@ -72,8 +73,7 @@ async def copy_sales():
             async for stretch in venue.follow_history(cursor):
                 store(stretch)
         except Exception as error:
-            is_final = isinstance(error, ProblemError) and error.status < 500 and error.status != 429
-            if not is_final:
+            if not isinstance(error, ProblemError) or error.status >= 500 or error.status == 429:
                 log.exception("The copy of sales has failed, and will try again")
             elif error.code == "other_history":
                 begin_again(cursor)

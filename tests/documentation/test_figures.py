@@ -59,9 +59,8 @@ def test_no_figure_is_typed_by_hand(name):
     assert re.findall(r"\d (?:µs|ms|bytes|[KMG]i?B|times|%|(?:\w+ )?a second)(?!\w)", prose) == []
 
 
-@pytest.mark.parametrize("name", PAGES[:2])
-def test_every_ratio_equals_the_quotient_of_the_two_figures_in_its_row(name):
-    tables = re.findall(r"\| ratio \|\n.*\n((?:\|.*\n)+)", text_of(name))
+def test_every_ratio_equals_the_quotient_of_the_two_figures_in_its_row():
+    tables = re.findall(r"\| ratio \|\n.*\n((?:\|.*\n)+)", text_of(PAGES[0]))
     rows = [row.split("|")[2:-1] for table in tables for row in table.splitlines()]
     assert len(rows) >= 4
     for row in rows:

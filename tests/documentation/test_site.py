@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import doctest
 import importlib
 import os
 import re
@@ -205,13 +204,11 @@ def test_links_in_an_included_file_are_rewritten_to_site_pages(hook, tmp_path, m
         hook.included("raftbook/ARCHITECTURE.md", into="architecture.md", where="")
 
 
-def test_the_readme_examples_run_and_its_links_resolve():
-    """tests/examples runs its test, tests/system its commands, and doctest the rest. Its links lead somewhere."""
+def test_the_readme_is_short_and_its_examples_run_and_its_links_resolve():
+    """tests/system runs its blocks."""
     text = README.read_text(encoding="utf-8")
-    assert len(steps_of(README)) + text.count("```pycon") == text.count("```") // 2, "every fenced block runs"
-    result = doctest.testfile(str(README), module_relative=False)
-    assert result.attempted > 0
-    assert result.failed == 0
+    assert len(steps_of(README)) == text.count("```") // 2, "every fenced block runs"
+    assert len(text.split()) <= 1_000
     for target in re.findall(r"\]\(([^)#\s]+)", text):
         assert target.startswith("https://") or (PROJECT_FOLDER / target).exists(), target
 

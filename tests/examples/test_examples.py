@@ -66,8 +66,7 @@ def test_the_example_ci_workflow_passes_the_bot_tests_and_the_tests_in_the_docs(
     assert "RAFTBOOK_GIT_URL" in install["env"]
 
     project = shutil.copytree(EXAMPLES / "ccxt_bot", tmp_path / "bot")
-    pages = ("README.md", "docs/sandbox.md")
-    shown = [step.text for page in pages for step in steps_of(PROJECT_FOLDER / page) if step.how == "pytest"]
+    shown = [step.text for step in steps_of(PROJECT_FOLDER / "docs/sandbox.md") if step.how == "pytest"]
     for number, text in enumerate(shown):
         (project / f"test_page_{number}.py").write_text(text)
     # ccxt pins other versions than our locks do. Its blocking client is plain Python, and runs with ours too.

@@ -46,9 +46,7 @@ LONG = ("docs/money.md", "docs/schedules.md", "docs/prediction-market.md", "docs
 """The rows that begin with these pages are in the tier `long`."""
 RUN_ELSEWHERE = {
     ("docs/operating/rolling-upgrade.md", "run"): "tests/system/test_rolling_upgrade.py",
-    ("README.md", "pytest"): "tests/examples/test_examples.py",
     ("docs/sandbox.md", "pytest"): "tests/examples/test_examples.py",
-    ("README.md", "pycon"): "tests/documentation/test_site.py",
     ("docs/engine.md", "pycon"): "tests/engine/test_library.py",
     ("docs/in-memory.md", "pycon"): "tests/extras/sandbox/memory/test_exchange.py",
     ("docs/market-maker.md", "pycon"): "tests/examples/test_market_maker.py",

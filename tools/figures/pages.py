@@ -100,13 +100,13 @@ def _conditions(of: Figures) -> str:
     )
 
 
-def _beside_etcd(of: Figures, write: Callable[[Place, str], str]) -> str:
+def _beside_etcd(of: Figures) -> str:
     kinds = (
         ("orders a second, 512 outstanding", _RATE, "orders_per_s", "rate_to_etcd"),
         ("latency of one order at a time, p50", _LATENCY, "p50_ms", "p50_to_etcd"),
     )
     rows = [
-        (f"{title}: {name}", write(place, figure), write(place, f"etcd_{figure}"), of.ratio(place, ratio))
+        (f"{title}: {name}", of.ranged(place, figure), of.ranged(place, f"etcd_{figure}"), of.ratio(place, ratio))
         for title, places, figure, ratio in kinds
         for name, place in places.items()
     ]
@@ -275,20 +275,22 @@ def _distance(of: Figures) -> str:
 
 
 def _readme(of: Figures) -> str:
-    lasting = f"orders a second in JSON over {of.size(_LASTING, 'load_s')} s, with snapshots"
-    others = _table(
+    def beside_etcd(place: Place, figure: str) -> str:
+        return f"{of.plain(place, figure)} (etcd: {of.plain(place, f'etcd_{figure}')})"
+
+    headlines = _table(
         ("", ""),
-        (lasting, of.plain(_LASTING, "orders_per_s")),
-        (f"{_clients_title(of, _LIVE_BOOKS)}, each with a live book", of.plain(_LIVE_BOOKS, "orders_per_s")),
+        ("orders a second in JSON, 512 outstanding", beside_etcd(_RATE["JSON"], "orders_per_s")),
+        ("median latency of one order at a time", beside_etcd(_LATENCY["JSON"], "p50_ms")),
+        ("median time from one instance's order to another's book", of.plain(_INSTANCE_DELAY, "p50_ms")),
         ("time without answers after the leader was killed under load", of.plain(_KILLED, "p50_ms")),
-        ("the same if the leader falls silent, as when its machine hangs", of.plain(_SILENT, "p50_ms")),
     )
-    return f"{_machine(of)}\n\n{_through_instances(of)}\n\n{_beside_etcd(of, of.plain)}\n\n{others}"
+    return f"{_machine(of)}\n\n{headlines}"
 
 
 TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
     "conditions": _conditions,
-    "etcd": lambda of: _beside_etcd(of, of.ranged),
+    "etcd": _beside_etcd,
     "costs": _costs,
     "fix": _fix,
     "lasting": _lasting,

@@ -18,7 +18,7 @@ http.py                 requests to one node
 search.py               finds an address that works, and sends a request there
 leader.py               finds the leader among the user's URLs, and moves there
 websocket.py            parses incoming WebSocket frames
-stay.py                 PURE: decides when a subscriber leaves its node
+failover_policy.py      PURE: decides when a subscriber leaves its node
 silence.py              tells a silent or held-up connection from a quiet market
 stream_connection.py    one WebSocket to one node
 shared_connection.py    one WebSocket for many feeds

@@ -18,7 +18,6 @@ from typing import Final, NamedTuple
 from anyascii import anyascii
 
 from raftbook.basics.line_numbers import lines_named
-from raftbook.basics.texts import encoding_of
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.classroom.columns import (
     HOW_TO_NAME,
@@ -69,6 +68,7 @@ from raftbook.extras.files.orders.rows import (
     skipped,
 )
 from raftbook.extras.files.orders.unpacking import Unpacker, may_be_workbook, whole
+from raftbook.extras.files.texts import encoding_of
 from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
 from raftbook.formats.json.typed.typed_numbers import (

@@ -15,11 +15,11 @@ from unicodedata import normalize
 import msgspec
 
 from raftbook.basics.line_numbers import lines_named
-from raftbook.basics.texts import encoding_of
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.files.orders.columns import Named
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, TOO_LONG, Line
 from raftbook.extras.files.orders.order_columns import fit, usual_names
+from raftbook.extras.files.texts import encoding_of
 from raftbook.formats.json.typed.typed_numbers import is_number
 
 DELIMITERS: Final = ",;\t|"

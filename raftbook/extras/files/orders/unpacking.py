@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Iterator
 from io import IncrementalNewlineDecoder
 from typing import TYPE_CHECKING, Final
 
-from raftbook.basics.texts import encoding_of
 from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.texts import encoding_of
 
 if TYPE_CHECKING:
     Step = Callable[[bytes, bool], Iterator[bytes]]

@@ -9,9 +9,9 @@ from typing import Annotated, Final
 import msgspec
 
 from raftbook.basics.near_names import nearest
-from raftbook.basics.texts import encoding_of
 from raftbook.cluster.config.binance_rules import Rules, parse_rules
 from raftbook.errors import ConfigError, InvalidCommandError
+from raftbook.extras.files.texts import encoding_of
 from raftbook.extras.sandbox.market.markets import instrument_of
 from raftbook.extras.sandbox.market.rate_limits import USUAL_LIMITS, Limit
 

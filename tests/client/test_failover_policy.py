@@ -7,8 +7,8 @@ from itertools import count
 
 import pytest
 
+from raftbook.client.transport.failover_policy import CALM_S, FailoverPolicy, Probes, Trouble
 from raftbook.client.transport.pacing import Throttle, retry_after_s
-from raftbook.client.transport.stay import CALM_S, FailoverPolicy, Probes, Trouble
 
 STALE, SILENT, SLOW, BEHIND = Trouble
 UNREADY = Probes(other_s=0.01)
