@@ -8,6 +8,8 @@ from contextlib import suppress
 from raftbook.client.transport.outcomes import Stray
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import command_from_fields
+from raftbook.formats.json.admission import KeptConditions
+from raftbook.formats.json.decimals import Decimals
 from raftbook.vocabulary.commands import CancelAll, Command, NewList, NewOrder
 
 Cancel = tuple[Stray, Mapping[str, object]]
@@ -34,8 +36,16 @@ def _orders(stray: Stray) -> Iterator[NewOrder]:
         yield command
 
 
+class _AnyAmounts(Decimals):
+    """Reads each amount as 1. A cancel needs none, and only a node can judge one such as `-5` or `1,500`."""
+
+    def decided(self, command: Mapping[str, object], /) -> dict[str, str]:
+        amounts = ("price", "quantity", "spend", "proceeds")
+        return {name: "1" for name, value in command.items() if name.endswith(amounts) and value is not None}
+
+
 def _command(document: Mapping[str, object]) -> Command | None:
-    """Reads a command as a node does. Returns None for a malformed one, which no node executes."""
+    """Reads the names in a command as a node does. Returns None for a malformed one, which no node executes."""
     with suppress(InvalidCommandError):
-        return command_from_fields(str(document["op"]), document)
+        return command_from_fields(str(document["op"]), document, admit=KeptConditions(), decimals=_AnyAmounts())
     return None

@@ -9,6 +9,7 @@ import pytest
 
 from raftbook.errors import OutcomeUnknownError
 from tests.client.commands import new
+from tests.support.contracts import CONTRACTS
 from tests.support.sample_orders import ACME
 
 
@@ -112,3 +113,22 @@ async def test_cancel_all_raises_if_a_stray_may_still_enter(client, nodes, netwo
     with pytest.raises(OutcomeUnknownError, match="may still enter the book") as caught:
         await client.cancel_all("alice")
     assert list(caught.value.client_order_ids) == ["a"]
+
+
+@pytest.mark.parametrize("price", ["-5", -0.5, 0, "1,500"])
+async def test_strays_whose_price_only_a_node_can_read_are_canceled_too(client, network, price):
+    await client.submit_many(CONTRACTS)
+    pair = {"op": "new_list", "list_type": "oto", "symbol": "POWER", "account": "alice"}
+    pair["orders"] = [{"side": "buy", "price": price, "qty": 1}, {"side": "sell", "price": 2000}]
+    await network.cancel_calls([pair], [new("a", symbol="POWER", price=price, quantity=1)], [new("last")])
+    network.arrives_after = "cancel_all"
+    await client.cancel_all("alice")
+    assert await open_ids(client) == []
+    assert len(await client.orders(account="alice", status="canceled")) >= 3, "the strays did enter"
+
+
+async def test_a_cancel_all_with_a_time_limit_covers_strays(client, network):
+    await network.cancel_calls([new("a")], [new("b")])
+    network.arrives_after = "cancel_all"
+    await client.submit({"op": "cancel_all", "account": "alice", "valid_for_s": 2})
+    assert await open_ids(client) == []
