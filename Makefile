@@ -125,7 +125,7 @@ simulate: $(VENV)/ready
 remedies: $(VENV)/ready
 	$(BIN)/raftbook simulate --remedies --write raftbook/extras/simulator/DESIGN.md
 
-# CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens. CHAOS="--door participants --seeds 1-20"
+# CHAOS="--seeds 7 --nodes 5 --story" repeats one run, and shows what happens. CHAOS="--interface participants"
 # and CHAOS="--scenario main-job" run only participants; see docs/testing.md.
 chaos: $(VENV)/ready
 	$(BIN)/python -m tests.system.chaos $(CHAOS)

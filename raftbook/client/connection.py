@@ -236,10 +236,10 @@ class ClusterConnection:
     def session(self, make: Callable[..., Session], **options: object) -> Session:
         streams = self.streams(wants_binary=self._encoding == "json" and binary.IS_COMPILED)
         options |= {"own": self.own, "learn_account": self._account_for_commands}
-        return make(streams, stay=self._failover, doubt=self.leader.doubt, pending=self.pending, **options)
+        return make(streams, stay=self._stay, doubt=self.leader.doubt, pending=self.pending, **options)
 
     @asynccontextmanager
-    async def _failover(self) -> AsyncIterator[Callable[[Report], None]]:
+    async def _stay(self) -> AsyncIterator[Callable[[Report], None]]:
         if not self.http.is_closed:  # If the client is closed, the session raises the error.
             await self.choose_node()
         with self.leader.sending() as reported:

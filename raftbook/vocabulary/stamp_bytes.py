@@ -2,7 +2,7 @@
 """Stamps in the log. A stamp comes before the unchanged bytes of its command, or before an interface's refusal of it.
 
 stamp     STAMPED, sender (8 bytes), number (4), after (4), until (4, in minutes); all little-endian
-refusal   REFUSED, the fields of a AdmissionRefusal in MessagePack
+refusal   REFUSED, the fields of an AdmissionRefusal in MessagePack
 """
 
 from __future__ import annotations

@@ -360,7 +360,7 @@ class Order:
 
 
 def later_peaks(quantity: i64, display_quantity: i64) -> i64:
-    """The number of peaks (peaks) that an iceberg displays after its first. 0 for any other order."""
+    """The number of peaks that an iceberg displays after its first. 0 for any other order."""
     if display_quantity == NONE:
         return 0
     return (quantity - 1) // display_quantity

@@ -34,7 +34,7 @@ _MASK: Final = 2
 
 
 def link_of(page_url: str, account: str, key: ApiKey | None) -> str:
-    """Returns a person's link. The key is in the fragment, which browsers never send. web/frame/link.js reads it."""
+    """Returns a person's link. The key is in the fragment, which browsers never send. frame/link.js reads it."""
     fields = {"account": account} if key is None else {"account": account, "key": format_key(key)}
     return f"{page_url.rstrip('/')}/#{urlencode(fields)}"
 

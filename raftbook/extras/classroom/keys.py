@@ -1,4 +1,4 @@
-"""Derives the API keys of the people in a roster. The web UI does the same in web/group/keys.js.
+"""Derives the API keys of the people in a roster. The web UI does the same in pages/group/keys.js.
 
 The id of a key is random. Its secret is the HMAC of that id with the administrator's secret. So nothing needs to be
 stored: the same administrator gets the same secrets again, even after an interrupted import.

@@ -6,26 +6,27 @@ is derived from the log and always ends at one log index, so nodes at the same i
 An *item* is one stored record, usually an event. A *block* is a compressed run of items; *fresh* items are not in a
 block yet. A *gap* is a range of log entries that the history lacks. *Retention* removes the oldest items.
 
-    money/           what trades and transfers do to balances
-    items.py         the records stored for a log entry
-    selection.py     finds these items among events
-    extent.py        which log indexes a history covers
-    joints.py        finds missing trades by their ids
-    candle_rows.py   a candle as a row of the database
-    checksums.py     checks the rows of the database
-    candle_table.py  keeps the candles in step with the trades
-    postings.py      in which blocks each account, symbol and order occurs
-    sections.py      the index: a tree of these postings
-    folding.py       turns the sums of the index into sums by asset
-    retained_totals.py       the daily candles and totals that outlive retention
-    conversion.py    rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
-    blocks.py        packs, finds and checks the blocks of items
-    proofs.py        shows which log a file belongs to
-    store.py         the database
-    salvage.py       reads the intact parts of a damaged file
-    recovered.py     reads the intact parts of the output of SQLite's .recover
-    ledger.py        the changes of an account's balances, and the balance after each
-    lookups.py     the query and result types
-    search/          runs the queries
-    worker/          the process
+    money/              what trades and transfers do to balances
+    items.py            the records stored for a log entry
+    selection.py        finds these items among events
+    extent.py           which log indexes a history covers
+    joints.py           finds missing trades by their ids
+    candle_rows.py      a candle as a row of the database
+    busts.py            finds the busted trades
+    checksums.py        checks the rows of the database
+    candle_table.py     keeps the candles in step with the trades
+    postings.py         in which blocks each account, symbol and order occurs
+    sections.py         the index: a tree of these postings
+    folding.py          turns the sums of the index into sums by asset
+    retained_totals.py  the daily candles and totals that outlive retention
+    conversion.py       rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
+    blocks.py           packs, finds and checks the blocks of items
+    proofs.py           shows which log a file belongs to
+    store.py            the database
+    salvage.py          reads the intact parts of a damaged file
+    recovered.py        reads the intact parts of the output of SQLite's .recover
+    ledger.py           the changes of an account's balances, and the balance after each
+    lookups.py          the query and result types
+    search/             runs the queries
+    worker/             the process
 """

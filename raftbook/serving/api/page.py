@@ -1,4 +1,4 @@
-"""Serves the pages for traders and operators, and the API reference (web/), without a build step.
+"""Serves the pages for traders and operators, and the API reference (pages/), without a build step.
 
 The node reads the files once at startup, and looks them up by exact name. So path traversal is impossible.
 """
@@ -96,7 +96,7 @@ def _page_route(path: str, asset: Asset, policy: Callable[[Request], str]) -> Ro
 
 @cache
 def load_assets() -> Mapping[str, Asset]:
-    """Loads every file in web/, keyed by its relative path. TypeScript declarations and hidden files are skipped."""
+    """Loads every file in pages/, keyed by its relative path. TypeScript declarations and hidden files are skipped."""
     files = {file.relative_to(_ROOT).as_posix(): file for file in _ROOT.rglob("*") if file.is_file()}
     served = {name: file for name, file in files.items() if not file.name.startswith(".") and file.suffix != ".ts"}
     return {name: Asset(name, _body_of(file)) for name, file in served.items()}

@@ -43,7 +43,7 @@ class SimulatedHistory(HistoryClient):
         self._process, self._reader = self, asyncio.StreamReader()
         try:
             await self._talk(self._reader, self)
-        except Exception as error:  # noqa: BLE001 (the keeper would survive it, but it is a bug)
+        except Exception as error:  # noqa: BLE001 (the client would survive it, but it is a bug)
             failed = self._loop.create_future()
             failed.set_exception(error)
             self._loop.call_soon(failed.result)

@@ -3,7 +3,7 @@
 Some countries put a point before the decimals, others a comma, and each groups thousands with the other mark. So
 `1,085` has two readings. `read_number` is the one function that chooses between them.
 
-The page has the same rules in web/basics/typed_numbers.js. One table of cases tests both.
+The page has the same rules in serving/pages/basics/typed_numbers.js. One table of cases tests both.
 """
 
 from __future__ import annotations
