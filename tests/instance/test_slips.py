@@ -12,7 +12,9 @@ pytestmark = pytest.mark.quick
 
 ENTRY = {"side": "buy", "price": "100", "quantity": "1"}
 ORDER = {"op": "new", "symbol": "ACME", "account": "alice", **ENTRY}
-WRONG_NAME = 'there is no account ACME, so nothing was canceled; for the symbol ACME, pass symbol="ACME"'
+WRONG_NAME = (
+    'there is no account ACME, so nothing was canceled; for the symbol ACME, pass symbol="ACME", or --symbol ACME'
+)
 
 
 def linked(list_type, side, price, stop_price, **stop):

@@ -41,7 +41,7 @@ async def _pipeline(client: RaftbookClient, orders: Orders) -> None:
 
 
 WAYS: Final[dict[str, tuple[Callable[[RaftbookClient, Orders], Awaitable[None]], int, str]]] = {
-    "one at a time over HTTP": (_over_http, 20, "`submit_once`, like `submit` at a node of an older release"),
+    "one at a time over HTTP": (_over_http, 20, "`submit_once`"),
     "one at a time, binary": (_submit, 50, "`submit`"),
     "session": (_session, 2_000, f"`Session.send`, {MAX_OUTSTANDING} at a time; binary if compiled"),
     "pipeline": (_pipeline, 2_000, "`pipeline`, over HTTP"),

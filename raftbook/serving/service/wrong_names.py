@@ -32,7 +32,7 @@ def checked_cancel(state: State, caller: Caller, command: object, report: Report
     if meant is None or not is_done or not KnownAccounts(state, caller).is_unseen(command.account):
         return report
     kind, name = meant
-    how = f'pass symbol="{name}"' if kind == "symbol" else "pass each of its instruments as symbol"
+    how = f'pass symbol="{name}", or --symbol {name}' if kind == "symbol" else "pass each of its instruments as symbol"
     detail = f"account: there is no account {command.account}, so nothing was canceled; for the {kind} {name}, {how}"
     refused = Report(report.origin, report.sequence, report.execution)
     refused.skipped, refused.refusal = (
