@@ -89,6 +89,7 @@ async def test_a_gap_at_every_node_raises_an_error_with_the_cursor_after_it(clie
         assert (await trade_ids(stretches, 1))[0] == [2]
 
 
+@pytest.mark.interpreted
 async def test_a_gap_raises_no_error_while_a_node_that_may_have_the_rows_is_down(client, other, nodes):
     await lose_a_trade(nodes, other)
     nodes.kill_first()

@@ -47,7 +47,7 @@ def forge_checkpoints(monkeypatch, node, forge):
 
     async def forged(watch, second):
         note = await collect(watch, second)
-        if watch._service is not node:
+        if watch._node_service is not node:
             return note
         notes.append(note)
         return forge(notes)

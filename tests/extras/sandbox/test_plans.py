@@ -182,14 +182,14 @@ def test_the_command_starts_even_if_the_user_has_a_module_named_cli(tmp_path):
 
 
 def test_the_pytest_plugin_imports_no_heavy_modules():
-    program = "import sys, pytest; known = {*sys.modules}; import raftbook; raftbook.sandbox; "
-    program += "import raftbook.extras.sandbox.pytest_plugin; "
+    program = "import sys, pytest; known = {*sys.modules}; import raftbook.extras.sandbox.pytest_plugin; "
     program += "print(*sorted({*sys.modules} - known))"
     imported = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
     assert imported.split() == [
         "raftbook",
         "raftbook.errors",
-        "raftbook.sandbox",
+        "raftbook.extras",
+        "raftbook.extras.sandbox",
         "raftbook.extras.sandbox.pytest_plugin",
     ]
 

@@ -1,4 +1,4 @@
-"""What a node tells its history's process, and what it makes of the answers. See stories/keeper.txt.
+"""What a node tells its history's process, and what it makes of the answers. See stories/client.txt.
 
 A line with ">" goes to the process, and one with "<" comes from it. A line with "=" is the health, after each change.
 """

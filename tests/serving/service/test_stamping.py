@@ -71,6 +71,7 @@ def test_a_stamp_must_expire_between_now_and_the_maximum_time_ahead(node):
     assert "raftbook cluster upgrade" in node.name_of(1)
 
 
+@pytest.mark.interpreted
 def test_the_stamps_of_a_connection_are_checked_again_only_when_caller_sender_or_expiry_change(node, monkeypatch):
     admit, admitted, keyed = node.stamping.admit, [], signed_in("alice")
     monkeypatch.setattr(node.stamping, "admit", lambda *given: admitted.append(given) or admit(*given))

@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from raftbook.client.sender import RETRY_S
 from raftbook.errors import OutcomeUnknownError
 from raftbook.extras.local_cluster.ledger import Ledger
 from raftbook.formats.json import command_from_fields
-from raftbook.vocabulary.commands import CancelAfter
+from raftbook.vocabulary.commands import CancelAfter, CancelAll, CancelOrder, NewOrder
 from tests.support.quoting import Dealings
 from tests.support.waiting import until
 from tests.system.chaos.participants import makers, program
@@ -38,6 +39,10 @@ class KeyedLedger(Ledger):
 
     expects_answers = False
 
+    def __init__(self) -> None:
+        super().__init__()
+        self._unanswered: list[NewOrder] = []
+
     def answer_of(self, report: Report) -> DefiniteAnswer:
         trades = [
             (one["trade_id"], one["price"], one["quantity"]) for one in report["events"] if one["event"] == "trade"
@@ -53,6 +58,17 @@ class KeyedLedger(Ledger):
             elif call.error not in (None, OutcomeUnknownError.code):
                 attempt.outcome = "refused"
             attempt.sent_at, attempt.answered_at = call.began, call.ended
+            if isinstance(record.command, NewOrder) and report is None:
+                self._unanswered.append(record.command)
+            elif isinstance(record.command, CancelAll):
+                self._take_cancels_of_strays(record.command.account, call)
+
+    def _take_cancels_of_strays(self, account: str, call: Call) -> None:
+        """`cancel_all` also cancels the unanswered orders by id, in rounds. So may an instance that forwards it."""
+        strays = (one for one in self._unanswered if one.account == account)
+        for record in self.add(CancelOrder(account, None, one.client_order_id) for one in strays):
+            for _ in range(2 * (1 + int((call.ended - call.began) / RETRY_S))):
+                self.attempt(record, None).sent_at = call.began
 
 
 class Traders:
