@@ -61,8 +61,6 @@ def test_the_import_path_is_unchanged_if_the_working_folder_is_the_project_root(
 
 
 def test_only_one_module_starts_python_processes():
-    sources = [
-        path for folder in ("raftbook", "raftbook.extras.bench", "cli") for path in (ROOT / folder).rglob("*.py")
-    ]
+    sources = [path for folder in ("raftbook", "cli") for path in (ROOT / folder).rglob("*.py")]
     starting = re.compile(r"sys\.executable|import multiprocessing")
     assert [path.name for path in sources if starting.search(path.read_text())] == ["child_processes.py"]
