@@ -142,7 +142,7 @@ class TestImports:
         with served_node() as url:
             modules = self.loaded_by(*BUY, "--quantity", "1", "--price", "1", "--url", url)
         assert "raftbook.client.client" in modules
-        assert {*HEAVY_MODULES} & {*modules} == set()
+        assert {*HEAVY_MODULES, "cryptography.hazmat.primitives.serialization"} & {*modules} == set()
 
     @pytest.mark.parametrize("encoding", ["ascii", "utf-16"])
     def test_a_key_file_is_read_without_chardet(self, tmp_path, encoding):
