@@ -326,13 +326,22 @@ def _read_ods_row(row: Element, number: int, unseen: Unseen) -> None:
         if fault := _fault_of_ods_cell(cell):
             for below in range(number, number + min(count, _MOST_REPEATS)):
                 unseen.faults.setdefault(below, {}).update(dict.fromkeys(places, fault))
-        shown, is_percent = cell.findtext("{*}p", ""), of_cell.get("value-type") == "percentage"
+        shown = cell.findtext("{*}p", "")
+        is_percent = of_cell.get("value-type") == "percentage" or _is_hundredfold(shown, of_cell.get("value"))
         if is_percent or (shown.startswith("0") and shown.isdecimal()):
             for below, at in product(range(number, number + min(count, _MOST_REPEATS)), places):
                 unseen.add_format(below, at, PERCENT if is_percent else "0" * len(shown))
         if (spanned := int(of_cell.get("number-rows-spanned", 1))) > 1:
             unseen.merged += [((number - 1, at), (number + spanned - 2, at)) for at in places]
         place += width
+
+
+def _is_hundredfold(shown: str, value: str | None) -> bool:
+    """Whether `shown` is the value as a percentage, as 5% for 0.05. For the value 5, that sign is only text."""
+    if value is None or not (digits := re.fullmatch(r"-?(\d+(?:[.,]\d+)?)\s*%", shown)):
+        return False
+    number, held = float(digits[1].replace(",", ".")), abs(float(value))
+    return abs(number - 100 * held) < abs(number - held)
 
 
 def _fault_of_ods_cell(cell: Element) -> str:

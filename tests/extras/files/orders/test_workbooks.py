@@ -295,14 +295,19 @@ def test_a_percent_format_counts_only_in_a_column_of_percents(code, value, perce
     assert (order["price"], order["trailing_percent"]) == ("0.65", percent)
 
 
-def test_a_percent_cell_is_read_as_it_shows_in_an_ods_file():
+@pytest.mark.parametrize(
+    ("kind", "value", "shown"),
+    [("percentage", 0.05, ""), ("float", 0.05, "5%"), ("float", 0.05, "5,0 %"), ("float", 5, "5%")],
+)
+def test_a_percent_cell_is_read_as_it_shows_in_an_ods_file(kind, value, shown):
     def texts(*words):
         return "".join(
             f'<table:table-cell office:value-type="string"><text:p>{one}</text:p></table:table-cell>' for one in words
         )
 
     names, order = texts(*NAMES[:3], "type", "trailing_percent"), texts("ACME", "sell", "1", "stop")
-    order += '<table:table-cell office:value-type="percentage" office:value="0.05"/>'
+    order += f'<table:table-cell office:value-type="{kind}" office:value="{value}"><text:p>{shown}</text:p>'
+    order += "</table:table-cell>"
     data = open_document("".join(f"<table:table-row>{row}</table:table-row>" for row in (names, order)))
     assert read(data)[0][0]["trailing_percent"] == "5"
 
