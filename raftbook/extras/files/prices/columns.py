@@ -323,7 +323,9 @@ def _named(cells: list[str], names: list[str], first_row: list[str], *, needs_op
     def place(*wanted: str) -> int | None:
         name = next((name for name in wanted if name in names), None)
         if name is not None and names.count(name) > 1:
-            raise ValueError(f"two columns have the name {cells[names.index(name)]!r}")
+            left, right, *_ = (cell for cell, one in zip(cells, names, strict=True) if one == name)
+            alike = f"have the name {left!r}" if left == right else f"mean the same, {left!r} and {right!r}"
+            raise ValueError(f"two columns {alike}")
         return None if name is None else names.index(name)
 
     def first(at: int) -> str:
