@@ -194,7 +194,7 @@ def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     execute(exchange, *(SetStatus(one["symbol"], TradingStatus[one["status"].upper()]) for one in others))
     settled = [one for one in view.instruments if "settlement_price" in one]
     execute(exchange, *(Settle(one["symbol"], _number(one["settlement_price"])) for one in settled))
-    # Copy the held amounts instead of computing them: nodes before 0.7.0 do not report each order's fee rates.
+    # Copy the held amounts instead of computing them, so that the free balances are exactly the node's.
     for balance in view.balances:
         held = _units(balance["held"], exchange.assets[balance["asset"]].decimals)
         exchange.registry.account(balance["account"]).balance(balance["asset"]).held = held

@@ -273,7 +273,7 @@ async def _cascades(venue: _Venue) -> None:
     await venue.add_book("PILE", icebergs, PEAKS, "piler", display_quantity=Number(1, 0))
     stops = [stop("PILE", "piler", Side.BUY, LOWEST, LOWEST + icebergs) for _ in range(most - icebergs)]
     await venue.send(stops)
-    how = f"Its {len(stops):,} stops trade with its {icebergs * PEAKS:,} tips of icebergs"
+    how = f"Its {len(stops):,} stops trade with its {icebergs * PEAKS:,} peaks of icebergs"
     await venue.measure("all that one account may pile up", how, partial(trigger, "PILE", Side.BUY, icebergs))
 
     holders = [f"holder{number}" for number in range(min(venue.resting, CRASH_STOPS))]

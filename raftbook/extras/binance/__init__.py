@@ -2,7 +2,7 @@
 
 It only translates: it uses the commands, events, history database and limits of /v1. The engine knows nothing of it.
 
-    API                routes requests to the HTTP and WebSocket handlers
+    api                 routes requests to the HTTP and WebSocket handlers
     http_api            requests over HTTP
     ws_api              requests over the WebSocket /ws-api/v3; account_events has its events
     ws_requests         tracks the open requests of ws_api, with a fast path for orders

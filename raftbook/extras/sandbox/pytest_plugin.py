@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 # Stop pytest from rewriting the assertions in our packages, as it does for every package with a plugin. It would
 # recompile most of raftbook into slower code. There is no public way to opt out.
 for _finder in sys.meta_path:
-    getattr(_finder, "_must_rewrite", set()).difference_update(("raftbook", "raftbook.extras.bench", "cli"))
+    getattr(_finder, "_must_rewrite", set()).difference_update(("raftbook", "cli"))
 
 
 @pytest.fixture(scope="session")

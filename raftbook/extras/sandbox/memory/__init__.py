@@ -1,6 +1,6 @@
 """An exchange inside the caller's thread, with a clock of its own: `raftbook.in_memory`.
 
-    blocking client ──▶ link ──▶ /v1 API ──▶ `NodeExchangeService` ──▶ service ──▶ engine, feed, history database
+    blocking client ──▶ link ──▶ /v1 API ──▶ exchange service ──▶ service.py ──▶ engine, feed, history database
 
 The client, the API and the exchange service are a real cluster's. HTTP, retries and Raft are left out.
 

@@ -83,9 +83,8 @@ class FixSessionHandlers(Handlers):
     async def _control(self, request: Request, query: Query, action: SessionAction) -> HttpAnswer:
         await check_no_body(request)
         self._service.check_not_draining()
-        await self._service.catch_up(
-            None, is_linearizable=True, wait_s=READ_WAIT_S
-        )  # The checks need the latest state.
+        # The checks need the latest state.
+        await self._service.catch_up(None, is_linearizable=True, wait_s=READ_WAIT_S)
         session = self._find(query["sender"], query["target"])
         name = " ".join(self._names(session))
         if action is SessionAction.END and session.node is None:

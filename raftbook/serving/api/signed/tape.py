@@ -141,7 +141,7 @@ class TapeHandlers(SigningHandlers):
     def _just_ended(self, query: Query) -> set[str]:
         """Returns the symbols of recently ended books, whose trades must still be part of the digest of all books.
 
-        These are the books that ended after the log index `at_least`. An instance older than 0.6.0 passes the index of
+        These are the books that ended after the log index `at_least`. A reader of all books passes the index of
         its snapshot there. It keeps the trades of books that end later, so its own digest includes them.
         """
         if query["books"] not in TRUE or not query["at_least"] or feature_level_of(self._reads.state) < ARCHIVE_LEVEL:
