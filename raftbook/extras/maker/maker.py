@@ -93,6 +93,8 @@ class Maker:
             if not markets or (asked is None and "cap_price" not in listed):
                 raise InvalidCommandError(f"{name} is no open question or contract; `raftbook instruments` lists them")
             self._tell(f"{name} has ended")
+        if not markets:
+            self._tell("no question or contract is open; the maker waits until one is added")
         for asset in sorted({market.asset for market in markets}):
             needs = [self._need(market) for market in markets if market.asset == asset]
             loss = self._subsidy * len(needs)

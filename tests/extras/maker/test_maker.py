@@ -396,6 +396,17 @@ async def test_the_maker_starts_even_if_some_of_its_markets_have_ended():
         assert ([*venue.prices], venue.said("has ended")) == (["RAIN"], 2)
 
 
+async def test_a_maker_of_all_markets_says_that_it_waits_if_none_is_open():
+    async with open_venue() as venue:
+        await venue.maker().check()
+        assert not venue.said("no question or contract is open")
+        await venue.admin.settle_question("Q", winner="A")
+        for symbol in ("RAIN", "TEMP"):
+            await venue.admin.set_status(symbol, "ended")
+        await venue.started()
+        assert venue.said("no question or contract is open") == 1
+
+
 async def test_the_maker_stays_within_account_and_instrument_limits():
     async with open_venue() as venue:
         await venue.admin.set_account_limits("alice", max_open_orders=50)
