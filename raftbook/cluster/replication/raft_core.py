@@ -1,5 +1,9 @@
 # Compiled with mypyc.
-"""Wraps PySyncObj's Raft core in plain names. Only this file and syncobj.py use its private names."""
+"""Wraps PySyncObj's Raft core, which elects the leader and commits the entries that a majority has.
+
+The wrapper gives the core's state plain names. Only this file and syncobj.py use its private names. raft_node.py drives
+it, and PYSYNCOBJ.md says which parts of the library are replaced.
+"""
 
 from __future__ import annotations
 
