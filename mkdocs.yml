@@ -2,7 +2,7 @@
 # it is written. tools/generate.py writes the references into their pages, and docs/hooks/pages.py includes other files.
 
 site_name: raftbook
-site_description: An exchange for small venues, in Python - run a venue that survives a dead machine, test a trading program, or let a class trade.
+site_description: A replicated limit order book in Python. It keeps trading when a machine dies, and every participant has a live copy of the book.
 site_url: ""
 copyright: MIT licensed
 docs_dir: docs
