@@ -43,7 +43,8 @@ def locked(path):
 @contextmanager
 def without_permission(path, mode):
     with ExitStack() as stack:
-        stack.callback(path.chmod, 0o600)
+        # SQLite gives its files -wal and -shm the mode of the database.
+        stack.callback(lambda: [one.chmod(0o600) for one in path.parent.glob(f"{path.name}*")])
         path.chmod(mode)
         if os.geteuid() == 0:  # Root may open any file.
             path.parent.chmod(0o777)
