@@ -8,6 +8,7 @@ from typing import Any
 
 import cbor2
 import schemathesis
+from schemathesis.openapi.checks import RejectedPositiveData
 
 from raftbook.formats.json.fields import expected_of
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
@@ -69,6 +70,12 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
             del case.body[name]
     if is_long_wait(query.get("wait_s")):
         query["wait_s"] = LONGEST_WAIT_S
+
+
+@schemathesis.hook
+def filter_failure(_context: Any, failure: Any, _case: Any, response: Any) -> bool:
+    """A schema cannot say which names are symbols, and `cancel_all` refuses those as its account."""
+    return not (isinstance(failure, RejectedPositiveData) and b"so nothing was canceled; for the " in response.content)
 
 
 def stamp_in_range(sender: int, number: int, after: int, until: int) -> Stamp:

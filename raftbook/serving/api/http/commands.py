@@ -137,6 +137,8 @@ COMMAND_ENDPOINTS: Final = (
         """Cancels all open orders of an account. `account` is required, so that no orders are canceled by
         mistake.
 
+        Without `symbol`, an unknown account that is named like a symbol, an asset or a question is `malformed`.
+
         All orders end at once. The report has an event for each of the first 50,000, and its last event counts all. At
         feature level 5, it has the events of the first 1,000 only, and the feeds have the others.""",
         ("DELETE", "/v1/orders", ACCOUNT._replace(required=True), SYMBOL, SIDE, VALID_FOR),
