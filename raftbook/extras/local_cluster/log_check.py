@@ -240,7 +240,7 @@ class _Check:
                 entered = self.entered.get(name)
                 if answer.is_accepted:
                     self._require(entered is not None, _LOST, name)
-                    is_same = entered is None or entered.answer.order_id == answer.order_id
+                    is_same = entered is None or answer.order_id in (None, entered.answer.order_id)
                     self._require(is_same, "orders have another id in the log", name)
                 elif entered is not None:
                     is_late = any(_may_outlive(refused, entered, record) for refused in copies)

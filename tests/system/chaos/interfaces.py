@@ -95,6 +95,7 @@ class BinanceInterface(Interface):
     PERHAPS_TAKEN: Final = -1007
     LATE: Final = -1021
     REJECTED: Final = (-2010, -2011)
+    ENTERED_BEFORE: Final = "Duplicate order sent."
 
     def __init__(self, cluster: LocalCluster, ledger: Ledger) -> None:
         super().__init__(cluster, ledger)
@@ -127,6 +128,8 @@ class BinanceInterface(Interface):
         document = response.json()
         if response.is_success:
             self.ledger.answered(attempt, DefiniteAnswer(True, document["orderId"], document["executedQty"]))
+        elif document["msg"] == self.ENTERED_BEFORE:
+            self.ledger.answered(attempt, DefiniteAnswer(True, None, None))
         elif document["code"] in self.REJECTED:
             self.ledger.answered(attempt, DefiniteAnswer(False, None, None))
         elif document["code"] in self.NOT_TAKEN:
