@@ -41,6 +41,11 @@ async def ask(method: str, *arguments):
             print(f"{method}: {type(error).__name__}, so another node is asked", flush=True)
             use_next_node()
             await asyncio.sleep(0.1)
+        except ccxt.ExchangeError as error:
+            if method != "create_order" or "Duplicate order sent." not in str(error):
+                raise
+            symbol, *_, params = arguments  # An earlier attempt has entered the order, so ask for it.
+            return await ask("fetch_order", None, symbol, {"clientOrderId": params["clientOrderId"]})
 
 
 use_next_node()

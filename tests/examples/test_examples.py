@@ -104,6 +104,34 @@ def test_each_client_example_buys_in_the_sandbox(tmp_path, is_long):
     assert sum(bought) == len(programs) * Decimal("0.001") > 0, output
 
 
+LATE_RETRY = """
+import asyncio
+from with_ccxt_at_several_nodes import ask, exchange
+
+async def main():
+    async with exchange:
+        order = ("BTC/USDT", "market", "buy", 0.001, None, {"clientOrderId": "a1", "recvWindow": 1_000})
+        first = await ask("create_order", *order)
+        await asyncio.sleep(1.1)
+        again = await ask("create_order", *order)
+        print(again["id"] == first["id"], again["filled"])
+
+asyncio.run(main())
+"""
+
+
+def test_the_failover_example_finds_an_order_that_it_repeats_after_its_window(tmp_path):
+    need(CLIENT["ccxt"])
+    shutil.copy(EXAMPLES / "clients" / "with_ccxt_at_several_nodes.py", tmp_path)
+    script = f"""
+        for id in n1 n2 n3; do raftbook node start --config spot-3 --id $id 2> $id.log & done
+        until curl -sf http://127.0.0.1:8101/v1/book/BTCUSDT; do sleep 0.2; done
+        raftbook submit sell 0.01 BTCUSDT @ 60000 --account bob
+        {shlex.join([str(CLIENT["ccxt"].python), "-c", LATE_RETRY])}
+    """
+    assert "True 0.001" in run(script.strip(), tmp_path, KEY="alice")
+
+
 def test_each_fault_breaks_the_naive_bot_but_not_the_careful_bot(tmp_path):
     project = shutil.copytree(EXAMPLES / "faults", tmp_path / "faults")
     assert " 5 passed, 5 xfailed" in run("pytest -p no:schemathesis", project)
