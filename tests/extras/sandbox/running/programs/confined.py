@@ -1,13 +1,14 @@
 """Tries the listeners that the test has opened outside, asks Binance's hosts, and leaves a process behind."""
 
+import asyncio
 import json
 import socket
 import subprocess
 import sys
 
 import httpx2
+from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus
-from websockets.sync.client import connect
 
 
 def reaches(family, address):
@@ -15,10 +16,12 @@ def reaches(family, address):
         return client.connect_ex(address) == 0
 
 
-def stream_status(url):
+async def stream_status(url):
+    """The threads of `websockets.sync` race when it closes, and it may then log an error. So this uses asyncio."""
     try:
-        with connect(url, origin="https://stream.binance.com") as stream:
-            assert not stream.socket.session.has_ticket, "a ticket can hang this client's handshake"
+        async with connect(url, origin="https://stream.binance.com") as stream:
+            session = stream.transport.get_extra_info("ssl_object").session
+            assert not session.has_ticket, "a ticket can hang the handshake of `websockets.sync`"
             return 101
     except InvalidStatus as error:
         return error.response.status_code
@@ -32,7 +35,8 @@ found = {
     "futures": httpx2.post("https://fapi.binance.com/fapi/v1/order").json()["msg"],
     "steering": httpx2.get("https://api.binance.com/sandbox").status_code,
     "streams": [
-        stream_status(f"wss://{host}/ws/btcusdt@trade") for host in ("stream.binance.com:9443", "fstream.binance.com")
+        asyncio.run(stream_status(f"wss://{host}/ws/btcusdt@trade"))
+        for host in ("stream.binance.com:9443", "fstream.binance.com")
     ],
     "left": subprocess.Popen(["sleep", "600"], start_new_session=True, stdout=subprocess.DEVNULL).pid,
 }
