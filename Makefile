@@ -1,7 +1,7 @@
 # `make demo` runs the demo, `make test` the quick tests. Each target creates the virtual environment if it is missing.
 
 # `make test PYTHON=python3.11 VENV=/tmp/other` uses another Python. Without it, the newest one is taken.
-PYTHON := python3.15 python3.14 python3.13 python3.12 python3.11 python3
+PYTHON := python3.15 python3
 VENV := .venv
 BIN := $(VENV)/bin
 BENCH := all --against stock
@@ -199,7 +199,7 @@ format: $(VENV)/ready
 	$(BIN)/ruff format .
 
 # Keeps the locked versions that still fit; `make lock UPGRADE=--upgrade` renews them.
-LOCK := $(BIN)/uv pip compile --universal --python-version 3.11 --generate-hashes --no-config --quiet \
+LOCK := $(BIN)/uv pip compile --universal --python-version 3.15 --generate-hashes --no-config --quiet \
 	--custom-compile-command "make lock" $(UPGRADE)
 lock: $(VENV)/ready
 	$(LOCK) --output-file requirements-installer.lock --group installer
@@ -211,7 +211,7 @@ clean: interpreted
 
 define NEW_VENV
 	@for python in $(PYTHON); do \
-		$$python -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || continue; \
+		$$python -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || continue; \
 		exec $$python -m venv --clear $(VENV); \
 	done; \
 	echo 'raftbook needs Python 3.11 or newer with its venv module (on Debian: apt-get install python3-venv).' >&2; exit 1
