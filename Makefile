@@ -1,6 +1,6 @@
 # `make demo` runs the demo, `make test` the quick tests. Each target creates the virtual environment if it is missing.
 
-# `make test PYTHON=python3.11 VENV=/tmp/other` uses another Python. Without it, the newest one is taken.
+# `make test PYTHON=/opt/python VENV=/tmp/other` uses another Python.
 PYTHON := python3.15 python3
 VENV := .venv
 BIN := $(VENV)/bin
@@ -175,7 +175,7 @@ interpreted:
 	rm -f *.so
 	find raftbook -name "*.so" -delete
 
-# Builds a compiled manylinux wheel into dist/, for this processor and one version of Python: `make wheel PYTHON=python3.11`.
+# Builds a compiled manylinux wheel into dist/, for this processor and this version of Python.
 # dist/wheel.lock names it with its hash. See docs/operating/setups.md.
 wheel: override VENV := build/wheel
 wheel:
@@ -214,7 +214,7 @@ define NEW_VENV
 		$$python -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || continue; \
 		exec $$python -m venv --clear $(VENV); \
 	done; \
-	echo 'raftbook needs Python 3.11 or newer with its venv module (on Debian: apt-get install python3-venv).' >&2; exit 1
+	echo 'raftbook needs Python 3.15 or newer, with its venv module. `uv python install 3.15` fetches it.' >&2; exit 1
 endef
 
 # The locked packages of the image, without its driver for PostgreSQL.

@@ -2,7 +2,7 @@
 # docker build -f deploy/Dockerfile -t raftbook .          (from the root of the project; .dockerignore says what goes in)
 
 # This image has a C compiler. The final one has none.
-FROM python:3.13.16-bookworm AS build
+FROM python:3.15.1-bookworm AS build
 ARG RAFTBOOK_COMPILED=1
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1
 RUN python -m venv /opt/raftbook
@@ -17,7 +17,7 @@ COPY cluster_configs cluster_configs
 RUN /opt/raftbook/bin/pip wheel --no-deps --wheel-dir dist .
 RUN /opt/raftbook/bin/pip install --no-deps dist/*.whl && /opt/raftbook/bin/python -m compileall -q /opt/raftbook/lib
 
-FROM python:3.13.16-slim-bookworm
+FROM python:3.15.1-slim-bookworm
 LABEL org.opencontainers.image.title="raftbook" \
       org.opencontainers.image.description="A highly available exchange for small venues" \
       org.opencontainers.image.licenses="MIT"

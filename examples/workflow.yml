@@ -15,7 +15,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.13"
+          python-version: "3.15"
       - name: Install
         run: pip install ccxt pytest "git+$RAFTBOOK_GIT_URL"
         env:

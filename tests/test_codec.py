@@ -759,10 +759,10 @@ def split_in_general(raw):
         assert (type(version), version, type(timestamp)) == (int, 1, int)
         assert 0 <= timestamp < 2**63
         split = timestamp, tuple(RawRun(origin, first, tuple(commands)) for origin, first, commands in runs)
-        for origin, first, commands in split[1]:
+        for origin, first, raws in split[1]:
             assert ORIGIN_PATTERN.fullmatch(origin)
-            assert 1 <= first < 2**63 - len(commands)
-            assert all(type(command) is bytes for command in commands)
+            assert 1 <= first < 2**63 - len(raws)
+            assert all(type(command) is bytes for command in raws)
         return split if encode_entry(*split) == raw else None
     except Exception:  # noqa: BLE001 (whatever cbor2 and the assertions raise)
         return None

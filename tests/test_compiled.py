@@ -152,10 +152,10 @@ def test_a_build_that_requires_compiling_fails_without_a_compiler(monkeypatch, c
 @pytest.mark.parametrize("step", [requirements_of_a_build, initialize])
 def test_a_python_that_is_too_old_is_refused_before_anything_is_compiled(monkeypatch, capfd, step):
     monkeypatch.setenv(hatch_build.SWITCH, "0")
-    monkeypatch.setattr(sys, "version_info", (3, 10, 19))
+    monkeypatch.setattr(sys, "version_info", (3, 14, 8))
     with pytest.raises(SystemExit):
         step()
-    assert "raftbook needs 3.11 or newer" in capfd.readouterr().err
+    assert "raftbook needs 3.15 or newer" in capfd.readouterr().err
 
 
 def test_an_editable_install_is_never_compiled(monkeypatch):

@@ -30,7 +30,7 @@ PURE_LIBRARIES = {
     *("inspect.signature", "operator", "re", "struct", "types", "typing", "unicodedata", "urllib.parse", "xml", "zlib"),
     *("cbor2", "chardet", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx2.InvalidURL", "httpx2.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
-    *("contextlib.contextmanager", "typing_extensions", "websockets.frames"),
+    *("contextlib.contextmanager", "websockets.frames"),
     *("email.utils.parsedate_to_datetime", "numbers", "uuid.UUID"),
     *("python_calamine", "xlrd", "zipfile"),  # Only on bytes in memory.
     "random.Random",  # Only with a seed.

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
     from raftbook.cluster.offline import DecodedEntry, LogEntry, StoredNode
 
-Found = TypeVar("Found")
 
 app = typer.Typer(
     help="Read a node's log from its folder. Changes nothing, and the node can keep running.", no_args_is_help=True
@@ -220,7 +219,7 @@ def _tell_end(node: StoredNode, index: int | None = None) -> None:
     )
 
 
-def _print_all(
+def _print_all[Found](
     found: Iterator[Found], output: OutputFormat | None, line: Callable[[Found], str], document: Callable[[Found], Json]
 ) -> None:
     """Prints while it reads, since a whole log may not fit into memory."""
@@ -234,7 +233,7 @@ def _print_all(
             write_lines(lines)
 
 
-def _bar(what: str, steps: Iterable[Found], total: int, *, while_printing: bool = True) -> Iterator[Found]:
+def _bar[Found](what: str, steps: Iterable[Found], total: int, *, while_printing: bool = True) -> Iterator[Found]:
     """Passes `steps` through while showing a progress bar. Shows no bar if the steps are printed to the terminal."""
     if while_printing and sys.stdout.isatty():
         yield from steps

@@ -36,7 +36,7 @@ def symbols(context: typer.Context) -> list[tuple[str, str]]:
 
     try:
         found = asyncio.run(ask())
-    except (RaftbookError, TimeoutError):
+    except RaftbookError, TimeoutError:
         return []  # No node answers, and a message would disturb the command line.
     return [(instrument["symbol"], instrument["status"]) for instrument in found]
 

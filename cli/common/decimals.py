@@ -131,7 +131,7 @@ class NodeDecimals(Decimals):
                     return (await client.order(account=account, order_id=name))["symbol"]
                 return (await client.order(account=account, client_order_id=name))["symbol"]
             # The node does not know the order. An earlier line of the same file may be about to create it.
-            except (ProblemError, ValueError):
+            except ProblemError, ValueError:
                 return None
 
         kinds = {(self._of_instrument(one), self._quote_asset(one), self._goods(one)[1:]) for one in self._instruments}

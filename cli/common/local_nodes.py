@@ -48,7 +48,7 @@ def survivors(default_url: str, memory: Path) -> list[Survivor]:
         _, cluster, _ = _get(default_url, "/healthz")
     except ConnectionRefusedError:
         pass
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         # Something listens at the default URL. It may be a slow node of a new cluster, so do not use other nodes.
         return []
     else:

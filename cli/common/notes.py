@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import typer
 
@@ -16,10 +16,8 @@ from raftbook.errors import InvalidNoteError, NoQuorumError, ProblemError, Unrea
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
 
-_ReadT = TypeVar("_ReadT")
 
-
-def read_note(path: Path, read: Callable[[bytes], _ReadT]) -> _ReadT:
+def read_note[ReadT](path: Path, read: Callable[[bytes], ReadT]) -> ReadT:
     """Parses the file with `read`. Raises InvalidNoteError, which names the file."""
     from raftbook.notary.notes import MOST_NOTE_BYTES
 

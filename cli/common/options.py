@@ -218,7 +218,8 @@ def choice(name: str, words: list[str], explanation: str | None = None, *, field
 
 
 def choice_argument(metavar: str, words: list[str], explanation: str) -> Any:
-    return typer.Argument(help=explanation, **_one_of_words(words, one_of(words)) | {"metavar": metavar})
+    settings: dict[str, Any] = _one_of_words(words, one_of(words)) | {"metavar": metavar}
+    return typer.Argument(help=explanation, **settings)
 
 
 def _one_of_words(words: list[str], parser: Callable[[str], Any]) -> dict[str, Any]:

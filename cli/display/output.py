@@ -8,13 +8,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from enum import StrEnum
 from io import TextIOWrapper
-from typing import TYPE_CHECKING, Final, TextIO, TypeVar
+from typing import TYPE_CHECKING, Final, TextIO
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
-
-
-Found = TypeVar("Found")
 
 
 class OutputFormat(StrEnum):
@@ -80,7 +77,7 @@ def write_lines(lines: Iterable[bytes]) -> None:
     sys.stdout.flush()
 
 
-def print_result(
+def print_result[Found](
     found: Found,
     output: OutputFormat | None,
     table: Callable[[Found], RenderableType],

@@ -88,7 +88,7 @@ class FittingTable:
         from rich.table import Table
 
         styles = [self._row_style(row) for row in self._rows]
-        cells = [list(map(partial(_content, column), self._rows, styles)) for column in self._columns]
+        cells = [list(map(partial(_content, column), self._rows, styles, strict=False)) for column in self._columns]
         texts = [list({one[0] if isinstance(one, tuple) else one.plain for one in column}) for column in cells]
         least = [_least_width(column, texts[place]) for place, column in enumerate(self._columns)]
         frames = [width + _FRAME_OF_COLUMN for width in least]
@@ -149,7 +149,7 @@ def _drawn_rows(
         return console.render_lines(content, options)
 
     for row in rows:
-        for line in zip_longest(*map(lines_of, row, layout)):
+        for line in zip_longest(*map(lines_of, row, layout, strict=False)):
             plain = bar
             for parts, options in zip(line, layout, strict=True):
                 plain += " "

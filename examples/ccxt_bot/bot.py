@@ -23,7 +23,7 @@ def place(exchange: ccxt.binance, side: str, amount: float, **params: float) -> 
     while True:
         try:
             return exchange.create_order(PAIR, "market", side, amount, params={"clientOrderId": name, **params})
-        except (ccxt.DDoSProtection, ccxt.RateLimitExceeded):  # The order was refused, so we can send it again.
+        except ccxt.DDoSProtection, ccxt.RateLimitExceeded:  # The order was refused, so we can send it again.
             time.sleep(float(exchange.last_response_headers.get("Retry-After", 60)))
         except ccxt.OperationFailed:  # The order may have been executed, so we must ask.
             return find(exchange, name)

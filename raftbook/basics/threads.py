@@ -7,12 +7,10 @@ import threading
 import time
 from collections.abc import Callable
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
-
-_T = TypeVar("_T")
 
 
 def has_greenlets() -> bool:
@@ -57,7 +55,7 @@ class _BareThread:
             time.sleep(0.001)
 
 
-def fulfil(future: Future[_T], call: Callable[[], _T]) -> None:
+def fulfil[T](future: Future[T], call: Callable[[], T]) -> None:
     """Gives `future` the result or the error of `call`, unless it is canceled."""
     if future.set_running_or_notify_cancel():
         try:

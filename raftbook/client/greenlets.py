@@ -19,9 +19,9 @@ from raftbook.basics.threads import fulfil
 _T = TypeVar("_T")
 
 
-def run_from_greenlet(work: Coroutine[Any, Any, _T], loop: asyncio.AbstractEventLoop) -> Future[_T]:
+def run_from_greenlet[T](work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> Future[T]:
     """Like `asyncio.run_coroutine_threadsafe`. Waiting for the result blocks only the calling greenlet."""
-    gevent, future, tasks = sys.modules["gevent"], Future[_T](), list[asyncio.Task[_T]]()
+    gevent, future, tasks = sys.modules["gevent"], Future[T](), list[asyncio.Task[T]]()
     wake = gevent.get_hub().loop.async_()
 
     def begin() -> None:

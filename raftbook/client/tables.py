@@ -6,11 +6,9 @@ import re
 import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, NoReturn, get_type_hints
 
 from raftbook.client.transport.answers import COMPLETE_HEADER, Answer, unexpected_answer
-
-_T = TypeVar("_T")
 
 MOST_SHOWN: Final = 50
 """The maximum number of rows that a table shows in a notebook."""
@@ -30,7 +28,7 @@ class IncompleteWarning(UserWarning):
     """A warning that rows are missing, or may be, although the caller has set no limit."""
 
 
-class Table(list[_T], Generic[_T]):
+class Table[T](list[T]):
     """A list of documents.
 
     `complete_from`: if the list is from the history, its node knows everything from this log index on. What came before
@@ -76,7 +74,7 @@ class Table(list[_T], Generic[_T]):
         return _html(names, ([row.get(name) for name in names] for row in rows)) + more
 
 
-def table_of(row_type: str | None, table: Table[_T]) -> Table[_T]:
+def table_of[T](row_type: str | None, table: Table[T]) -> Table[T]:
     """Sets the type of the table's rows, by its name in documents.py.
 
     It stores only the name, so that `to_pandas` need not import that module unless the table is empty.

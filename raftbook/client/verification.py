@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self
 
 import msgspec
 
@@ -118,10 +118,7 @@ class Client(Reader, Protocol):
     async def node(self, *, digest_at: int | None, state_digest: bool) -> Node: ...
 
 
-_C = TypeVar("_C", bound=Client)
-
-
-def clients_of(client: _C, nodes: Iterable[Mapping[str, Any]]) -> dict[str, _C]:
+def clients_of[C: Client](client: C, nodes: Iterable[Mapping[str, Any]]) -> dict[str, C]:
     """By node id, a client that talks only to that node. `nodes` are from `client.cluster()`."""
     scheme = client.url.partition("://")[0]
     return {node["id"]: client.at(f"{scheme}://{node['api_address']}") for node in nodes}

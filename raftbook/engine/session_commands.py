@@ -266,7 +266,7 @@ def _carry_out(state: State, sessions: Sessions, session: Session, command: Requ
     request = state.request
     try:
         number = request.read(command.raw, command.begin, command.end, None)
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         fault = decode_command(command.command, state.feature_level)
         assert isinstance(fault, Malformed), f"a valid command was refused: {fault}"
         _refuse_malformed(state, fault)

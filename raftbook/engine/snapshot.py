@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast, final
+from typing import TYPE_CHECKING, Final, cast, final
 
 from mypy_extensions import i64
 
@@ -96,7 +96,6 @@ if TYPE_CHECKING:
     from raftbook.engine.state.state import ApiKeys, State
     from raftbook.vocabulary.snapshot_rows import KeyRow, PlainValue
 
-_T = TypeVar("_T")
 _ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
 _SYMBOL: Final[i64] = place_of(OrderState, "symbol")
 _SIDE: Final[i64] = place_of(OrderState, "side")
@@ -277,7 +276,7 @@ def _limits_of(state: State) -> list[PlainValue] | None:
 
 
 @final
-class _ByOrderId(Generic[_T]):
+class _ByOrderId[T]:
     """Sorts orders by their ids, one range of ids after the other.
 
     This keeps each sort short, which matters because a call into C blocks the node's other threads. It is also faster,
@@ -287,9 +286,9 @@ class _ByOrderId(Generic[_T]):
     __slots__ = ("_ranges",)
 
     def __init__(self) -> None:
-        self._ranges: dict[int, dict[int, _T]] = {}
+        self._ranges: dict[int, dict[int, T]] = {}
 
-    def add(self, order_id: int, order: _T) -> None:
+    def add(self, order_id: int, order: T) -> None:
         let_others_run()
         of_range = self._ranges.get(order_id >> _RANGE_BITS)
         if of_range is None:
@@ -298,7 +297,7 @@ class _ByOrderId(Generic[_T]):
             raise ValueError(f"snapshot: order {order_id} occurs twice")
         of_range[order_id] = order
 
-    def take(self) -> Iterator[tuple[int, _T]]:
+    def take(self) -> Iterator[tuple[int, T]]:
         for number in sorted(self._ranges):
             let_others_run()
             of_range = self._ranges.pop(number)

@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
@@ -23,8 +23,6 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftbook.basics.host_names import HOST_NAME_PATTERN
 from raftbook.errors import CertificateError
-
-ExtensionT = TypeVar("ExtensionT", bound=x509.ExtensionType)
 
 AUTHORITY_NAME: Final = "ca"
 AUTHORITY_SUBJECT: Final = "raftbook cluster CA"
@@ -323,7 +321,7 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
 def _is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True
 
@@ -332,7 +330,9 @@ def _public_bytes(key: CertificatePublicKeyTypes) -> bytes:
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
-def _extension(certificate: x509.Certificate, kind: type[ExtensionT]) -> ExtensionT | None:
+def _extension[ExtensionT: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[ExtensionT]
+) -> ExtensionT | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

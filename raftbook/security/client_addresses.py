@@ -81,7 +81,7 @@ def _ip_of(address: str) -> _Ip | None:
         ip = ipaddress.ip_address(address.partition("%")[0])
     except ValueError:
         return None
-    return (ip.ipv4_mapped or ip) if ip.version == 6 else ip
+    return (ip.ipv4_mapped or ip) if isinstance(ip, ipaddress.IPv6Address) else ip
 
 
 def _without_port(entry: str) -> str:

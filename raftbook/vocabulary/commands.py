@@ -12,7 +12,7 @@ whether the price is on its tick.
 from __future__ import annotations
 
 from enum import Enum, auto
-from typing import Annotated, Any, Final, NamedTuple, TypeVar, cast, get_args
+from typing import Annotated, Any, Final, NamedTuple, cast, get_args
 
 from msgspec import defstruct
 
@@ -175,15 +175,13 @@ assert len(TAIL_LEVELS) == len(TAIL), "a field of the tail names its feature lev
 assert sorted(TAIL_LEVELS) == TAIL_LEVELS, "a new field goes at the end"
 assert all(field.is_optional and isinstance(field.kind, Text | Whole | Amount | Word | Flag) for field in TAIL)
 
-_Class = TypeVar("_Class", bound=type)
 
-
-def with_tail(struct: _Class) -> _Class:
+def with_tail[Class: type](struct: Class) -> Class:
     """Returns a subclass of the msgspec struct that also has the fields of the tail."""
     tail = [(field.name, field.type | None, None) for field in TAIL]
     namespace = {"__doc__": struct.__doc__}
     longer = defstruct(struct.__name__, tail, bases=(struct,), module=struct.__module__, namespace=namespace)
-    return cast("_Class", longer)
+    return cast("Class", longer)
 
 
 NO_QUANTITY: Final = Number(0, 0)

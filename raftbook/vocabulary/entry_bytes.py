@@ -80,7 +80,7 @@ def read_entry(raw: bytes) -> EntryPlaces | None:
         entry = EntryPlaces(version == _DIVISIBLE, reader.head(UNSIGNED), [])
         for _ in range(reader.head(ARRAY)):
             entry.runs.append(_read_run(reader))
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     return entry if reader.at == len(raw) else None
 

@@ -18,7 +18,6 @@ from typing import (
     Literal,
     NamedTuple,
     TypeAlias,
-    TypeVar,
     cast,
     get_args,
 )
@@ -507,10 +506,7 @@ class TradesRow(_Row):
     trades: list[Trade]
 
 
-_T = TypeVar("_T")
-
-
-def read_row(kind: type[_T], data: object, level: int) -> _T:
+def read_row[T](kind: type[T], data: object, level: int) -> T:
     """Reads a row of a snapshot of this feature level. Raises ValueError, which names the field that is wrong."""
     try:
         row = convert(data, kind)

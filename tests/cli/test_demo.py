@@ -57,7 +57,7 @@ def has_title(page):
     try:
         with urllib.request.urlopen(page, timeout=10) as answer:
             return b"<title>" in answer.read()
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

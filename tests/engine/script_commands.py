@@ -6,7 +6,7 @@ Whatever a line says that no command could carry is a ValueError, so that a slip
 from __future__ import annotations
 
 import shlex
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from raftbook.engine import (
     AccountStatus,
@@ -69,7 +69,6 @@ from raftbook.vocabulary.types import DAY_NS
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-Value = TypeVar("Value")
 
 SIDES = {side.label: side for side in Side}
 ORDER_TYPES = {order_type.label: order_type for order_type in OrderType}
@@ -350,7 +349,7 @@ def _of_tail(field: Field, text: str) -> object:
     return {Whole: int, Amount: _number, Flag: {"true": True}.__getitem__}.get(type(field.kind), str)(text)
 
 
-def _optional(named: dict[str, str], name: str, parse: Callable[[str], Value]) -> Value | None:
+def _optional[Value](named: dict[str, str], name: str, parse: Callable[[str], Value]) -> Value | None:
     text = named.pop(name, None)
     return None if text is None else parse(text)
 

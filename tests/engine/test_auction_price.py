@@ -136,7 +136,7 @@ def test_every_order_priced_better_than_the_auction_price_is_filled(is_contract)
             continue
         demand = [sum(size for size, limit in bids if limit is MARKET or limit >= one) for one in prices]
         supply = [sum(size for size, limit in asks if limit is MARKET or limit <= one) for one in prices]
-        assert quantity == max(map(min, demand, supply))
+        assert quantity == max(map(min, demand, supply, strict=False))
         for order in map(exchange.order, gathered):
             if order.price not in (MARKET, price):
                 is_better = (order.price > price) == (order.side is Side.BUY)

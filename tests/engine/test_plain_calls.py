@@ -74,7 +74,7 @@ class Twins:
         outcome = self.plain.limit(
             symbol, account, name, side, price, quantity, time_in_force=time_in_force, post_only=post_only
         )
-        numbers = map(Number, (price, quantity), DECIMALS[symbol])
+        numbers = map(Number, (price, quantity), DECIMALS[symbol], strict=False)
         self.compare(
             outcome, NewOrder(symbol, account, name, side, OrderType.LIMIT, time_in_force, *numbers, post_only)
         )

@@ -31,7 +31,7 @@ def read(raw, level, before=b"\x01\x02", after=b"\x18\x19\x1a"):
     request.read(earlier, 0, len(earlier), None)
     try:
         number = request.read(before + raw + after, len(before), len(before) + len(raw), None)
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return None, request
     return number, request
 

@@ -88,7 +88,7 @@ def is_long_wait(value: Any) -> bool:
     """Whether it is a wait that the node would accept, and longer than ours."""
     try:
         return LONGEST_WAIT_S < float(value) <= 60
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

@@ -33,7 +33,7 @@ class Client:
         """Empty at the end."""
         try:
             data = await self.reader.readuntil(b"\x0110=") + await self.reader.readexactly(4)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return ""
         text = texts_of(data)[0]
         self.numbers.append(int(re.search(r"\|34=(\d+)", text)[1]))

@@ -472,7 +472,7 @@ def _read(path: Path) -> dict[str, LostOrder]:
     """Returns the saved orders younger than KEPT_S, by client order id. Empty if the file cannot be read."""
     try:
         orders = msgspec.json.decode(path.read_bytes(), type=dict[str, LostOrder])
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return {}
     oldest = time.time() - KEPT_S
     return {name: order for name, order in orders.items() if order.lost_at >= oldest}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import msgspec
 
@@ -33,7 +33,6 @@ from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
 if TYPE_CHECKING:
     from raftbook.vocabulary.execution import Execution
 
-Value = TypeVar("Value")
 
 _SYMBOLS_NAMED: Final = 3
 _SYMBOL: Final = msgspec.json.Decoder(str)
@@ -156,7 +155,7 @@ def _timestamp(raw: msgspec.Raw) -> int:
     return _read("timestamp", _TIMESTAMP, raw, expected) or 0
 
 
-def _read(field: str, decoder: msgspec.json.Decoder[Value], raw: msgspec.Raw, expected: str) -> Value:
+def _read[Value](field: str, decoder: msgspec.json.Decoder[Value], raw: msgspec.Raw, expected: str) -> Value:
     try:
         return decoder.decode(raw)
     except (msgspec.DecodeError, RecursionError) as error:

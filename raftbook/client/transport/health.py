@@ -37,7 +37,7 @@ async def is_ready(http: HttpExchange, url: str, timeout_s: float | None = None)
     try:
         async with asyncio.timeout(timeout_s):
             return http.is_own_cluster((await http.ask_ready(url)).headers)
-    except (RaftbookError, TimeoutError):
+    except RaftbookError, TimeoutError:
         return False
 
 

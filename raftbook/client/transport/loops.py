@@ -7,11 +7,9 @@ import os
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from raftbook.client.transport.failures import UnusableError
-
-_T = TypeVar("_T")
 
 MOST_LOOPS: Final = 32
 """With this many event loops, the client forgets those that are not running. Some programs never close their loops."""
@@ -61,14 +59,14 @@ class Home(NamedTuple):
                 self.loop.call_soon_threadsafe(lambda: self.loop.create_task(work()))
 
 
-class PerLoop(Generic[_T]):
+class PerLoop[T]:
     """A value for each event loop, made on first use."""
 
-    def __init__(self, make: Callable[[], _T]) -> None:
+    def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
-        self._values: dict[Home, _T] = {}
+        self._values: dict[Home, T] = {}
 
-    def get(self) -> _T:
+    def get(self) -> T:
         here = Home.here()
         if (value := self._values.get(here)) is None:
             for home in list(self._values):
@@ -79,7 +77,7 @@ class PerLoop(Generic[_T]):
             value = self._values[here] = self._make()
         return value
 
-    async def close(self, close: Callable[[_T], Coroutine[Any, Any, None]]) -> None:
+    async def close(self, close: Callable[[T], Coroutine[Any, Any, None]]) -> None:
         """Calls `close` for each value, on its own loop."""
         for home, value in self._values.copy().items():
             await home.run(partial(close, value))

@@ -35,7 +35,7 @@ def retry_after_s(headers: Mapping[str, str], now_s: float) -> float:
 def _epoch_s(date: str, default: float) -> float:
     try:
         return parsedate_to_datetime(date).replace(tzinfo=UTC).timestamp()  # HTTP has no other zone.
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return default
 
 

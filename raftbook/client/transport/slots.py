@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from raftbook.client.transport.pacing import Window
 from raftbook.client.transport.timeouts import running_timeout
@@ -55,15 +55,15 @@ class Slots:
             self.window.reset()
 
 
-class SharedRequest(Generic[_T]):
+class SharedRequest[T]:
     """Lets concurrent callers share one request, with its result or its error. It runs while any of them waits."""
 
     def __init__(self) -> None:
-        self._task: asyncio.Task[_T] | None = None
+        self._task: asyncio.Task[T] | None = None
         self._waiting: dict[asyncio.Future[None], None] = {}
         """The callers, as an ordered set."""
 
-    async def result(self, ask: Callable[[], Coroutine[Any, Any, _T]]) -> _T:
+    async def result(self, ask: Callable[[], Coroutine[Any, Any, T]]) -> T:
         if self._task is None or self._task.done():
             self._task, self._waiting = asyncio.create_task(ask(), name="shared request"), {}
             self._task.add_done_callback(partial(_wake, self._waiting))
@@ -132,12 +132,12 @@ class Unbroken:
             await asyncio.wait(tasks)
 
 
-async def first_of(*work: Coroutine[Any, Any, _T]) -> _T:
+async def first_of[T](*work: Coroutine[Any, Any, T]) -> T:
     """Runs all of `work` side by side. Returns or raises like the one that ends first, and cancels the others.
 
     Without any work, it waits until it is canceled.
     """
-    tasks: list[asyncio.Future[_T]] = [asyncio.create_task(one) for one in work] or [asyncio.Future()]
+    tasks: list[asyncio.Future[T]] = [asyncio.create_task(one) for one in work] or [asyncio.Future()]
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         return next(task for task in tasks if task.done()).result()

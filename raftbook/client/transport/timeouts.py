@@ -5,9 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Final, TypeVar
-
-_T = TypeVar("_T")
+from typing import Final
 
 TIMEOUT_STEPS: Final = 10
 _LOOK_S: Final = 1.0
@@ -40,7 +38,7 @@ async def running_timeout(limit_s: float, progress: Callable[[], int] = int) -> 
             timer.cancel()
 
 
-async def again_if_blocked(attempt: Callable[[], Awaitable[_T]], *failures: type[Exception]) -> _T:
+async def again_if_blocked[T](attempt: Callable[[], Awaitable[T]], *failures: type[Exception]) -> T:
     """Repeats `attempt` once if it raises one of `failures` after the loop was blocked.
 
     A node closes a new connection if the client does not go on with its handshake.

@@ -120,7 +120,7 @@ def format_value(value: object) -> str:
     return str(value).lower() if isinstance(value, bool | date) else repr(value)
 
 
-def _convert(table: Table, struct: type[StructT]) -> StructT:
+def _convert[StructT: Struct](table: Table, struct: type[StructT]) -> StructT:
     fields = {field.name: field for field in msgspec.structs.fields(struct)}
     for key in table.values:
         if key not in fields:

@@ -50,7 +50,7 @@ class RequestOfSession:
             return False
         try:
             at = self._read_up_to_terms(raw, begin + 4)
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return False
         if at >= end:  # In compiled code, a slice that ends before its start raises.
             return False

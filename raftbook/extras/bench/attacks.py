@@ -166,7 +166,8 @@ def stop(number: int, side: Side, stop_price: int) -> NewOrder:
 
 def refused(number: int, **changes: Any) -> NewOrder:
     """Returns an order that is rejected for its quantity. The engine remembers the rejection until `not_after`."""
-    return limit(number, SELL, 100, **({"not_after": 10} | changes))._replace(quantity=TENTH)
+    changes.setdefault("not_after", 10)
+    return limit(number, SELL, 100, **changes)._replace(quantity=TENTH)
 
 
 def prices_each_better(size: int = 100_000) -> Growing:

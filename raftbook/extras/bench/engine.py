@@ -346,7 +346,7 @@ def import_matching_engine() -> Any:
     try:
         import matching_engine.engine  # type: ignore[import-not-found,unused-ignore]
     except ImportError as error:
-        detail = "matching-engine is not installed; with Python 3.12 or later, run: pip install matching-engine==0.1.1"
+        detail = "matching-engine is not installed; run: pip install matching-engine==0.1.1"
         raise BenchmarkFailedError(detail) from error
     return matching_engine
 

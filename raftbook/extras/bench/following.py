@@ -203,7 +203,7 @@ async def _cost(bench: Bench, leader: Node, follower: int, ask: Ask, into: str) 
     figures = {
         "orders_per_s": round(mean(beside)),
         "orders_per_s_without": round(usual),
-        "ratio_standard_error": round(stdev(map(sub, beside, without)) / rounds**0.5 / usual, 3),
+        "ratio_standard_error": round(stdev(map(sub, beside, without, strict=False)) / rounds**0.5 / usual, 3),
         "trades_per_s": round(trades / (rounds * running_s)),
         "follower_cpu": round(cpu_s / (rounds * running_s), 3),
     }

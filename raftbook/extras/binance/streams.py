@@ -6,7 +6,7 @@ import asyncio
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 from weakref import WeakSet
 
 import msgspec
@@ -69,7 +69,6 @@ _UNKNOWN_METHOD: Final = Fault(
 _names_in: Final = msgspec.json.Decoder(list[str]).decode
 _values_in: Final = msgspec.json.Decoder(list[object]).decode
 
-_T = TypeVar("_T")
 
 _ZONE: Final = "+08:00"
 """The only time zone that a stream's name can have."""
@@ -276,7 +275,7 @@ class StreamSession(MessageSession):
         return NOTHING if position is None else position
 
 
-def _read(decode: Callable[[Raw], list[_T]], params: Raw) -> list[_T]:
+def _read[T](decode: Callable[[Raw], list[T]], params: Raw) -> list[T]:
     try:
         return decode(params)
     except msgspec.MsgspecError:

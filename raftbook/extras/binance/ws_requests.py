@@ -252,7 +252,7 @@ def texts_of(params: Raw) -> dict[str, str]:
     """Converts JSON `params` to a dict of strings, the form in which HTTP delivers them."""
     try:
         values: dict[str, Any] = _usual_values_of(params)
-    except (msgspec.MsgspecError, UnicodeError):
+    except msgspec.MsgspecError, UnicodeError:
         return _as_written(params)
     for name, value in values.items():
         if not isinstance(value, str):

@@ -98,7 +98,7 @@ class HttpInterface(Interface):
             origin, sequence = first["origin"], first["origin_sequence"]
             try:
                 reports = await self.at(node_id).collect(origin, sequence, len(pending), wait_s=WAIT_S)
-            except (UnreachableError, ProblemError):
+            except UnreachableError, ProblemError:
                 return
             for attempt, report in zip(pending, reports, strict=True):
                 self.ledger.reported(attempt, report)

@@ -392,10 +392,7 @@ def _environment() -> dict[str, str]:
     return with_import_path({name: value for name, value in os.environ.items() if not name.startswith("RAFTBOOK_")})
 
 
-Result = TypeVar("Result")
-
-
-def run_until_ended(work: Coroutine[object, object, Result]) -> Result:
+def run_until_ended[Result](work: Coroutine[object, object, Result]) -> Result:
     """Runs `work` and returns its result. On a signal, cancels `work` and exits with 128 + the signal's number.
 
     So SIGTERM and SIGHUP act like Ctrl-C, and leave no child process behind. Raising from the signal handler would be
@@ -420,7 +417,7 @@ def ended_at_once() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-async def _cancelled_by_signals(work: Coroutine[object, object, Result]) -> Result:
+async def _cancelled_by_signals[Result](work: Coroutine[object, object, Result]) -> Result:
     task = asyncio.current_task()
     assert task is not None
     ended_by: list[int] = []

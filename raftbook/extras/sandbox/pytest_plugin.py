@@ -52,7 +52,7 @@ def raftbook_sandbox(_raftbook_sandbox_process: Sandbox) -> Iterator[Sandbox]:
 
 
 @pytest.hookimpl(hookwrapper=True)  # pluggy 1.0 lacks the newer `wrapper`, and pytest would not start.
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Adds the sandbox's last orders and refusals to the report of a failed test."""
     outcome = yield
     sandbox = (getattr(item, "funcargs", None) or {}).get("raftbook_sandbox")

@@ -237,7 +237,7 @@ def hand_in(node: SimulatedNode, commands: list[Command]) -> int | None:
     node.checks.submissions += len(commands)
     try:
         return node.enter(commands)
-    except (BusyError, StorageFullError, NotEnabledError, MajorityNeededError):
+    except BusyError, StorageFullError, NotEnabledError, MajorityNeededError:
         return None
 
 

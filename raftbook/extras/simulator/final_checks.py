@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final, TypeVar
+from typing import Final
 
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.node import SimulatedNode
@@ -12,8 +12,6 @@ from raftbook.records.history.blocks import decompress
 from raftbook.records.history.lookups import Candles, FindCandles, FindItems, Items, Query
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import MAX_INTEGER
-
-_AnswerT = TypeVar("_AnswerT")
 
 PROBE: Final = CancelAll("probe")
 PENDING_AT_STOP: Final = 36
@@ -88,8 +86,8 @@ def _end_of_gaps(cluster: SimulatedCluster, node: SimulatedNode, up_to: int) -> 
     return end
 
 
-def _ask(cluster: SimulatedCluster, node: SimulatedNode, query: Query, kind: type[_AnswerT]) -> _AnswerT:
-    asked: list[asyncio.Task[_AnswerT]] = []
+def _ask[AnswerT](cluster: SimulatedCluster, node: SimulatedNode, query: Query, kind: type[AnswerT]) -> AnswerT:
+    asked: list[asyncio.Task[AnswerT]] = []
     node.run(lambda: asked.append(asyncio.create_task(node.service.history.ask(query, kind, timeout_s=2 * GAP_S))))
     is_done = cluster.scheduler.run_until(lambda: bool(asked) and asked[0].done(), cluster.scheduler.now + GAP_S)
     require(is_done, f"the history of {node.node_id} does not answer")

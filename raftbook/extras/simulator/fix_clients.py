@@ -80,7 +80,7 @@ class _Socket:
     def enter(self, account: str, steps: Sequence[SessionStep], /) -> range:
         try:
             first_sequence = self.node.enter_for_session(account, steps)
-        except (BusyError, StorageFullError):
+        except BusyError, StorageFullError:
             return range(0)
         self._unanswered += sum(request is not None for _, request in steps)
         return range(first_sequence, first_sequence + len(steps))

@@ -52,7 +52,7 @@ class Reader:
             return
         try:
             await node.service.submissions.barrier(timeout_s=TIMEOUT_S)
-        except (BusyError, NoQuorumError, StorageFullError):
+        except BusyError, NoQuorumError, StorageFullError:
             node.checks.recoveries["a linearizable read is refused"] += 1
             return
         index = node.state.index

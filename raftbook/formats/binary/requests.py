@@ -64,7 +64,7 @@ def read_requests(message: bytes) -> list[RawRequest]:
     requests: list[RawRequest] = []
     try:
         count = reader.head(ARRAY)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         raise _not_a_message("it is not a CBOR array") from None
     if not 1 <= count <= MAX_COMMANDS:
         raise _not_a_message(f"it has {count} elements")

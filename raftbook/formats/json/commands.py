@@ -89,7 +89,7 @@ def command_from_json(
 def _allows_any_price(data: Source, decimals: Decimals) -> bool:
     try:
         fields = _fields_decoder.decode(data)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return False
     return decimals.may_be_for_contract({name: value_of_field(raw) for name, raw in fields.items()})
 
@@ -98,7 +98,7 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
     """Rewrites the object with raftbook's canonical field names and values. Returns None if nothing changes."""
     try:
         fields = _fields_decoder.decode(data)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
     own = respelled(fields, may_add_op=op is None)
     own.update(decided_fields(own, decimals or Decimals()))
@@ -108,7 +108,7 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
 def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> Source:
     try:
         given = _orders_decoder.decode(orders)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return orders
     own = [respelled(order, may_add_op=False) for order in given]
     for place, order in enumerate(own):
@@ -161,7 +161,7 @@ def _named_operation(data: Source) -> str | None:
     """The `op` of `data`; None if it is missing or unknown."""
     try:
         op = value_of_field(_fields_decoder.decode(data).get("op"))
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
     return op if isinstance(op, str) and op in FORMS else None
 
@@ -232,7 +232,7 @@ def value_of_field(field: object) -> object:
         return field
     try:
         return msgspec.json.decode(field)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return _UNREADABLE
 
 

@@ -24,7 +24,7 @@ def repeated_field(text: bytes) -> str:
         json.loads(text, object_pairs_hook=_once_each, parse_float=Decimal)
     except InvalidCommandError as error:
         return str(error)
-    except (ValueError, ArithmeticError, RecursionError):
+    except ValueError, ArithmeticError, RecursionError:
         pass
     return ""
 

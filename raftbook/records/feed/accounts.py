@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -42,7 +42,6 @@ from raftbook.vocabulary.events import (
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind
 
-_Event = TypeVar("_Event", bound=Event)
 _PRIVATE: Final = ("account", "client_order_id", "fee", "fee_asset", "closed_quantity")
 _MAKER: Final = {f"maker_{name}": None for name in _PRIVATE}
 _TAKER: Final = {f"taker_{name}": None for name in _PRIVATE}
@@ -93,7 +92,7 @@ def is_public(event: Event) -> bool:
     return isinstance(event, _PUBLIC)
 
 
-def without_others(event: _Event, is_own: Callable[[str], bool]) -> _Event:
+def without_others[EventT: Event](event: EventT, is_own: Callable[[str], bool]) -> EventT:
     """Returns the event without other accounts' private data.
 
     In a trade, the private fields of a side become None unless `is_own` accepts its account. JSON omits such fields.

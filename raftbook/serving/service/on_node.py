@@ -246,7 +246,7 @@ class NodeExchangeService(ExchangeService):
                     allowed.append(await self.with_trade_terms(caller, element, lookups))
                 else:
                     allowed.append(self.completed(caller, element))
-            except (NotReadyError, BusyError, StorageFullError):
+            except NotReadyError, BusyError, StorageFullError:
                 raise
             except RaftbookError as error:
                 # Drop the traceback, which would form a cycle with this frame.

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftbook.errors import NotReadyError
 from raftbook.queries import State
@@ -46,8 +46,6 @@ from raftbook.vocabulary.types import (
     Reason,
     row_of,
 )
-
-_T = TypeVar("_T")
 
 TIMEOUT_S: Final = 5.0
 """The timeout of a history query."""
@@ -99,7 +97,7 @@ def is_exit(order: OrderState) -> bool:
     return order.list_id is not None and order.list_id != order.order_id and order.list_type is not ListType.OCO
 
 
-async def if_answered(reads: Reads, ask: Callable[[], Awaitable[_T]], patience_s: float = PATIENCE_S) -> _T | None:
+async def if_answered[T](reads: Reads, ask: Callable[[], Awaitable[T]], patience_s: float = PATIENCE_S) -> T | None:
     """Returns the result of the history query `ask`, or None if the history is unavailable or too slow."""
     if reads.history.fault is None:
         with contextlib.suppress(NotReadyError, TimeoutError):

@@ -149,7 +149,7 @@ def read_submission(raw: bytes) -> Command | EncodedOrder:
     """Like `decode_command`, but the usual orders stay encoded. Never raises. O(size)."""
     try:
         return _read_order(raw, _FORMS[raw[0] << 16 | raw[1] << 8 | raw[2]])
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return decode_command(raw)
 
 

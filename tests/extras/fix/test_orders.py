@@ -133,7 +133,7 @@ def test_the_last_request_of_each_scenario_gets_the_expected_reports(name):
     venue, (requests, wanted) = Venue(), CASES[name]
     answers = [venue.answers(text) for text in requests][-1]
     assert len(answers) == len(wanted), answers
-    assert all(map(has, answers, wanted)), answers
+    assert all(map(has, answers, wanted, strict=False)), answers
 
 
 def test_an_order_that_expires_gets_an_expired_report():

@@ -55,7 +55,7 @@ async def expect(client: Client, *wanted: str) -> None:
 async def check(client: Client, requests: list[str], *wanted: str) -> None:
     answers = await asyncio.wait_for(client.ask(*requests), 10)
     assert len(answers) == len(wanted), answers
-    assert all(map(has, answers, wanted)), answers
+    assert all(map(has, answers, wanted, strict=False)), answers
 
 
 async def test_a_node_that_refuses_new_orders_still_accepts_a_cancel_sent_after_them():

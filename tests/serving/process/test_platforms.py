@@ -14,19 +14,9 @@ from raftbook.basics import systems
 from raftbook.serving.process import running
 
 
-@pytest.mark.parametrize(
-    ("version", "checksums", "advice"),
-    [
-        ((3, 13, 9), "c", None),
-        ((3, 14, 0), "c", "3.14.5"),
-        ((3, 14, 4), "c", "3.14.5"),
-        ((3, 14, 5), "c", None),
-        ((3, 15, 0), "python", "C extension"),
-    ],
-)
-def test_a_slow_installation_gets_a_warning(monkeypatch, version, checksums, advice):
+@pytest.mark.parametrize(("checksums", "advice"), [("c", None), ("python", "C extension")])
+def test_a_slow_installation_gets_a_warning(monkeypatch, checksums, advice):
     monkeypatch.setattr(google_crc32c, "implementation", checksums)
-    monkeypatch.setattr(running, "sys", SimpleNamespace(version_info=(*version, "final"), modules=running.sys.modules))
     with capture_logs() as logs:
         running.warn_of_slow_python()
     assert [advice in one["fix"] for one in logs] == ([True] if advice else [])

@@ -83,7 +83,9 @@ async def test_connections_with_the_same_key_get_their_shutdown_notices_together
         told.append(number % 3)
 
     async with crowd(MemoryNode(THREE), 9) as (server, _, streams):
-        await asyncio.gather(server.send_away(SEND_AWAY_S, lambda: False), *map(client, range(9), streams))
+        await asyncio.gather(
+            server.send_away(SEND_AWAY_S, lambda: False), *map(client, range(9), streams, strict=False)
+        )
     assert told == [0, 0, 0, 1, 1, 1, 2, 2, 2]
 
 

@@ -60,7 +60,7 @@ class StreamInterface(Interface):
                 except NO_ANSWER as error:
                     note_failure([attempt], error)
 
-            await asyncio.gather(*map(submit, commands, attempts))
+            await asyncio.gather(*map(submit, commands, attempts, strict=False))
         if any(attempt.answer is None for attempt in attempts):
             await self.aclose()  # The nodes that it knows may have left the cluster.
 
@@ -112,7 +112,7 @@ class BinanceInterface(Interface):
             except httpx2.TransportError:
                 return  # The outcome stays unknown.
 
-        await asyncio.gather(*map(submit, commands, attempts))
+        await asyncio.gather(*map(submit, commands, attempts, strict=False))
 
     async def _request(self, url: str, command: Command, attempt: Attempt, timeout_s: float) -> None:
         command = _order_or_cancel(command)

@@ -71,4 +71,4 @@ async def test_jspurefix_trades_and_continues_at_another_node(cluster):
     assert not has(await second.expect("sent|35=A"), "34=1")
     got = [line for line in second.lines if has(line, "got")]
     assert len(got) == 3, got
-    assert all(map(has, got, ("150=F|14=1|43=Y", "150=F|14=2", "150=4|14=2"))), got
+    assert all(map(has, got, ("150=F|14=1|43=Y", "150=F|14=2", "150=4|14=2"), strict=False)), got

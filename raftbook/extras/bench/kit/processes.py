@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from contextlib import AbstractAsyncContextManager
 from multiprocessing.pool import AsyncResult
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 import uvloop
@@ -33,10 +33,8 @@ _REST_S: Final = 0.4
 _IDLE_CORES: Final = 0.25
 """Below this processor usage, a cluster counts as idle. Its heartbeats take less."""
 
-ResultT = TypeVar("ResultT")
 
-
-async def in_process(function: Callable[..., Coroutine[Any, Any, ResultT]], *arguments: object) -> ResultT:
+async def in_process[ResultT](function: Callable[..., Coroutine[Any, Any, ResultT]], *arguments: object) -> ResultT:
     """Runs a coroutine in a process of its own, so that it shares no interpreter with what it measures."""
     with spawning() as new, new.Pool(1, signal.signal, (signal.SIGINT, signal.SIG_IGN)) as pool:
         result: AsyncResult[ResultT] = pool.apply_async(_run, (function, arguments))
@@ -45,7 +43,7 @@ async def in_process(function: Callable[..., Coroutine[Any, Any, ResultT]], *arg
         return result.get()
 
 
-def _run(function: Callable[..., Coroutine[Any, Any, ResultT]], arguments: Sequence[object]) -> ResultT:
+def _run[ResultT](function: Callable[..., Coroutine[Any, Any, ResultT]], arguments: Sequence[object]) -> ResultT:
     return uvloop.run(function(*arguments))
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache
-from typing import Any, Final, NamedTuple, TypeVar, final
+from typing import Any, Final, NamedTuple, final
 
 import msgspec
 
@@ -34,8 +34,6 @@ from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Number, Role
-
-_T = TypeVar("_T")
 
 TIMEOUT_S: Final = 5.0
 """How long a handler waits for the history database, or for a command's result."""
@@ -285,10 +283,10 @@ def up_to(most: int, default: int) -> Parameter:
     return Parameter(read, default, form=WHOLE_FORM)
 
 
-def word_of(values: Mapping[str, _T]) -> Callable[[str], _T]:
+def word_of[T](values: Mapping[str, T]) -> Callable[[str], T]:
     """Returns a parser that maps each of these words to its value."""
 
-    def read(text: str) -> _T:
+    def read(text: str) -> T:
         if text not in values:
             raise ValueError(text)
         return values[text]

@@ -48,7 +48,7 @@ def row_of_json(line: bytes) -> dict[str, str]:
     try:
         record = msgspec.json.decode(line, type=dict)
         record |= record.pop("hd")
-    except (msgspec.DecodeError, ValueError, RecursionError, KeyError, TypeError):
+    except msgspec.DecodeError, ValueError, RecursionError, KeyError, TypeError:
         return {}
     row = {name: "" if value is None else str(value) for name, value in record.items()}
     return row if row.keys() >= COLUMNS else {}

@@ -39,7 +39,7 @@ class JsonOrders(JsonLines):
             return line
         try:
             fields = {field_named(name): one for name, one in msgspec.json.decode(line.text, type=dict).items()}
-        except (msgspec.DecodeError, ValueError, RecursionError):
+        except msgspec.DecodeError, ValueError, RecursionError:
             return line  # The command parser reports this error later.
         op, number = value_of("op", str(fields.get("op", "new"))), str(fields.get("order_id"))
         if op == "new" and "side" in fields and number.isdecimal():

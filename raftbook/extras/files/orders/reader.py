@@ -270,7 +270,7 @@ def _fault_of(line: Line) -> str:
 def _refuse_market_data(first_object: bytes) -> None:
     try:
         fields = _fields_decoder.decode(first_object)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return  # The command parser reports this error later.
     if "op" not in fields:
         refuse_by_names(fields)
@@ -280,6 +280,6 @@ def _is_whole_object(line: bytes) -> bool:
     """Whether the line is a complete JSON value, or at least ends with `}`."""
     try:
         msgspec.json.decode(line)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return line.rstrip(_WHITE_SPACE).endswith(b"}")
     return True

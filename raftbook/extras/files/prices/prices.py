@@ -67,7 +67,7 @@ class PriceReader:
                 number = exact(price)
                 self.decimals = max(self.decimals, len(f"{number:f}".partition(".")[2]))
                 cleaned[price] = float(number)
-        return list(map(cleaned.get, prices, prices)) if cleaned else prices
+        return list(map(cleaned.get, prices, prices, strict=False)) if cleaned else prices
 
     def _find_mark(self, batch: Batch, cells: list[Any]) -> str:
         """Returns the decimal mark, or "" if no cell has one. Looks at the prices first, then at other columns."""
@@ -108,7 +108,7 @@ def _plain_prices(cells: Sequence[Any]) -> list[float] | None:
     """The fast path: returns the prices if `float` reads every cell as a valid price, else None."""
     try:
         prices = list(map(float, cells))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None
     is_valid = min(prices) >= _LEAST and max(prices) <= _MOST and isfinite(sum(prices))
     return prices if is_valid and bool not in set(map(type, cells)) else None

@@ -85,7 +85,7 @@ def _tried(advice: str, path: Path, spool: Path, columns: Sequence[str]) -> str:
         except FaultError as error:
             if not (advice := error.advice):
                 return f"; {NOT_ENOUGH}: {error.place}{': ' * bool(error.place)}{error}"
-        except (InvalidCommandError, OSError):
+        except InvalidCommandError, OSError:
             break
         else:
             return sentences
@@ -112,7 +112,7 @@ def is_price_file(path: Path) -> bool:
     """Whether the first rows look like prices. A side column suggests orders, unless other names show market data."""
     try:
         names = _table_of(path).columns.names
-    except (FaultError, OSError, ValueError):
+    except FaultError, OSError, ValueError:
         return False
     try:
         refuse_by_names(names)

@@ -19,7 +19,7 @@ from raftbook.extras.files.orders.streams import CHUNK_BYTES
 from raftbook.extras.files.orders.unpacking import ZIP, Unpacker, check_size, may_be_workbook
 from raftbook.extras.files.prices.batches import Batch, FaultError, unknown_form
 
-Batches = Generator[Batch, None, None]
+Batches = Generator[Batch]
 
 _FEATHER: Final = b"ARROW1"
 _PARQUET: Final = b"PAR1"
@@ -167,7 +167,7 @@ def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[An
             while text.startswith(("[", "{"), at := _BETWEEN_VALUES.match(text, at).end()):  # type: ignore[union-attr]
                 value, at = decode(text, at)
                 values.append(value)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass  # The next chunk may complete the value.
         count, rest = count + len(values), text[at:]
         if values:
@@ -220,7 +220,7 @@ def _of_arrow(path: Path, *, is_feather: bool) -> Batches:
             column = column.cast(pa.timestamp("us"), safe=False)
         try:
             return column.to_pylist()
-        except (ValueError, OverflowError):  # Python lacks such a value. That matters only if the column is used.
+        except ValueError, OverflowError:  # Python lacks such a value. That matters only if the column is used.
             return [_python_value(cell) for cell in column]
 
     with path.open("rb") as file:
@@ -246,5 +246,5 @@ def _of_arrow(path: Path, *, is_feather: bool) -> Batches:
 def _python_value(cell: Any) -> Any:
     try:
         return cell.as_py()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return str(cell.type)

@@ -70,7 +70,7 @@ def _reduced(times: list[float], prices: list[float], *, is_newest_first: bool) 
     return [times[index] for index in kept], [prices[index] for index in kept]
 
 
-def read_points(spool: Path) -> Generator[tuple[float, float, bool], None, None]:
+def read_points(spool: Path) -> Generator[tuple[float, float, bool]]:
     """Yields (seconds since the start, price, whether the price jumped there without trades), oldest first."""
     with spool.open("rb") as file:
         is_newest_first, has_open, candle_s = _HEADER.unpack(file.read(_HEADER.size))

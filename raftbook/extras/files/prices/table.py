@@ -157,7 +157,7 @@ class Table:
             times = [row[place] for row in batch.rows]
             if min(times) >= "0" and max(times) < ":" and not any(_is_dividend(row) for row in batch.rows):
                 return batch
-        except (IndexError, TypeError, ValueError):
+        except IndexError, TypeError, ValueError:
             pass
         kept = []
         for index, row in enumerate(batch.rows):
@@ -199,7 +199,7 @@ class Table:
         self._last_time = times[-1:]
         if self.direction and not self._is_candles:
             return
-        steps = list(filter(None, map(sub, times[1:], times)))
+        steps = list(filter(None, map(sub, times[1:], times, strict=False)))
         if not self.direction:
             rising = sum(1 if step > 0 else -1 for step in steps) or times[-1] - times[0]
             self.direction = (rising > 0) - (rising < 0)

@@ -177,7 +177,7 @@ def plain_times(cells: Sequence[Any]) -> list[float] | None:
         numbers = list(map(float, cells))
         if str in set(map(type, cells)) and "e" in "".join(cells).lower():
             return None
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return None
     unit = _unit(min(numbers))
     if not (unit and unit == _unit(max(numbers)) and isfinite(sum(numbers))):
@@ -331,7 +331,7 @@ def _zone(name: str | None) -> tzinfo:
         return _ZONES[name or "UTC"]
     try:
         return ZoneInfo(_PLACES.get(name, name))
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise ValueError(
             f"the time zone {name!r} is unknown, or has several meanings; write an offset such as +05:30"
         ) from None

@@ -7,7 +7,7 @@ raises RefusedError. The engine checks everything else.
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple, TypeVar, final
+from typing import Any, Final, NamedTuple, final
 
 from mypy_extensions import mypyc_attr
 
@@ -42,8 +42,6 @@ from raftbook.vocabulary.types import (
     TextCheck,
     TimeInForce,
 )
-
-_Value = TypeVar("_Value")
 
 ORDER_KINDS: Final = (
     kinds.NEW_ORDER_SINGLE,
@@ -314,7 +312,7 @@ def known_value(message: Message, tag: int) -> str:
     return message.choice(tag, _KNOWN_VALUES[tag])
 
 
-def _meaning(message: Message, tag: int, meanings: dict[str, _Value]) -> _Value | None:
+def _meaning[Value](message: Message, tag: int, meanings: dict[str, Value]) -> Value | None:
     value = message.get(tag)
     if value is None:
         return None

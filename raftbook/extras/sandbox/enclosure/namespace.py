@@ -99,7 +99,7 @@ def _unshare() -> None:
 
 
 def call(function: str, *arguments: int | bytes | None) -> None:
-    """Calls a libc function such as `unshare` or `mount`, which Python 3.11 does not wrap. Raises OSError."""
+    """Calls a libc function such as `mount`, which Python does not wrap. Raises OSError."""
     typed = [ctypes.c_ulong(one) if isinstance(one, int) else one for one in arguments]
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*typed) != 0:
         number = ctypes.get_errno()

@@ -41,7 +41,7 @@ class _Loop(asyncio.BaseEventLoop):
         # In a notebook, another loop is running in this thread. Suspend it for the duration of the call.
         outer = asyncio._get_running_loop()
         caller = None if outer is None else asyncio.current_task(outer)
-        if outer is not None and caller is not None:  # From Python 3.14 on, a thread has only one current task.
+        if outer is not None and caller is not None:  # A thread has only one current task.
             asyncio._leave_task(outer, caller)
         try:
             asyncio._set_running_loop(None)

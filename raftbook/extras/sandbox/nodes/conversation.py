@@ -100,7 +100,7 @@ class SandboxConversation:
         setting, socket, context = self._setting, self._socket, contextvars.copy_context()
         try:
             message = msgspec.json.decode(raw, type=Message)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             return context
         visitor = _visitor_of(method_of(message))
         if visitor is None or setting.fault_of is None:

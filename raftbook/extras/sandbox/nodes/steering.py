@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from decimal import Decimal
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 from starlette.background import BackgroundTask
@@ -23,8 +23,6 @@ from raftbook.serving.server.entrance import Interface
 from raftbook.serving.server.formats.bodies import read_body
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import problem_response
-
-_Body = TypeVar("_Body")
 
 PATH: Final = "/sandbox"
 _MOST_BODY_BYTES: Final = 4_096
@@ -77,7 +75,7 @@ def steering_interface(director: Link, node_id: str) -> Interface:
     return Interface((f"{PATH}/",), Router(routes), routes, problem_response)
 
 
-async def _read(request: Request, kind: type[_Body], example: str) -> _Body:
+async def _read[Body](request: Request, kind: type[Body], example: str) -> Body:
     body = await read_body(request.scope, request.receive, _MOST_BODY_BYTES)
     try:
         if request.scope["query_string"]:

@@ -17,7 +17,7 @@ from raftbook.vocabulary.records import NodeRecord
 Node_co = TypeVar("Node_co", bound=Machine, covariant=True)
 
 
-class Surroundings(Generic[Node_co]):
+class Surroundings(Generic[Node_co]):  # noqa: UP046 (mypy would infer no covariance)
     def __init__(self, seed: int, settings: ClusterSettings) -> None:
         self.seed = seed
         self.settings = settings

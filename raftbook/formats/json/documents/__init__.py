@@ -8,16 +8,12 @@ At run time they are plain dicts. Prices and quantities are decimal strings. Tim
     accounts.py     reports, fills and money of accounts, and their ranking
     settlements.py  questions, payouts and dry runs
     operations.py   the cluster, its FIX sessions and its alerts
-    for_pydantic.py lets pydantic take these types on Python 3.11
 """
 
 # ruff: noqa: F403
 from raftbook.formats.json.documents.accounts import *
-from raftbook.formats.json.documents.for_pydantic import offer_to_pydantic
 from raftbook.formats.json.documents.markets import *
 from raftbook.formats.json.documents.operations import *
 from raftbook.formats.json.documents.records import *
 from raftbook.formats.json.documents.settlements import *
 from raftbook.formats.json.documents.values import *
-
-offer_to_pydantic(list(globals().values()))

@@ -119,10 +119,10 @@ def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest
     return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])
 
 
-def result_of(steps: Steps[_T]) -> _T:
+def result_of[T](steps: Steps[T]) -> T:
     while True:
         try:
             next(steps)
         except StopIteration as end:
-            result: _T = end.value
+            result: T = end.value
             return result

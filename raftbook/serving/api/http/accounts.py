@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Raw
 from starlette.requests import Request
@@ -41,7 +41,6 @@ _TAG: Final = "Accounts"
 IN_ASSET: Final = ASSET._replace(
     description="The asset of all figures. It may be left out if all markets have the same quote asset."
 )
-_FoundT = TypeVar("_FoundT")
 
 
 class AccountHandlers(Handlers):
@@ -235,9 +234,9 @@ async def balances_of_all(
     return index, [text for account in sorted(found) for text in found[account]]
 
 
-async def of_all_accounts(
-    feed: Callable[[], Feed], read: Callable[[State, str], _FoundT], yield_now: Callable[[], Awaitable[None]]
-) -> tuple[int, dict[str, _FoundT]]:
+async def of_all_accounts[FoundT](
+    feed: Callable[[], Feed], read: Callable[[State, str], FoundT], yield_now: Callable[[], Awaitable[None]]
+) -> tuple[int, dict[str, FoundT]]:
     """Calls `read` for every account, and returns a log index and the results as of that index.
 
     It awaits `yield_now` between slices, and the node applies entries meanwhile. So accounts whose balances may have
@@ -245,7 +244,7 @@ async def of_all_accounts(
     """
     index = -1
     waiting: list[str] = []
-    found: dict[str, _FoundT] = {}
+    found: dict[str, FoundT] = {}
     while True:
         latest = feed()
         instruments, entries = instruments_of(latest), latest.entries_after(index)

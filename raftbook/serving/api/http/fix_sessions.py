@@ -128,7 +128,7 @@ class FixSessionHandlers(Handlers):
 
 def _common_start(one: str, other: str) -> int:
     """Returns the length of the common prefix of two strings."""
-    return sum(takewhile(bool, map(eq, one, other)))
+    return sum(takewhile(bool, map(eq, one, other, strict=False)))
 
 
 def _risks(state: State, session: SessionStatus, action: SessionAction) -> list[str]:

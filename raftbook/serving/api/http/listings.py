@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftbook.queries import State
 from raftbook.queries.listings import Chosen, live_symbols
@@ -16,8 +16,6 @@ ENDED: Final = integer_parameter(
     "ended", "Of those that have ended and have no positions, return only this many: the last added.", maximum=MAX_ENDED
 )
 FILTERS: Final = (SYMBOL._replace(description="Only this instrument, even if it has ended."), ENDED)
-
-_RowT = TypeVar("_RowT")
 
 
 def filters_of(query: Query, name: str = "symbol", default: int | None = None) -> tuple[str | None, int | None]:
@@ -37,7 +35,7 @@ def size_of(state: State, name: str | None, ended: int | None) -> int:
     return len(instruments_of(state)) if ended is None else len(live_symbols(state)) + ended
 
 
-def reader_of(chosen: Chosen, read: Callable[[str], _RowT]) -> Callable[[str], _RowT]:
+def reader_of[RowT](chosen: Chosen, read: Callable[[str], RowT]) -> Callable[[str], RowT]:
     """Returns a function that gives the listing's row for an instrument or question.
 
     The rows for `chosen.current` can still change. So they are read now, all at the same log index. The other rows are

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, reduce
+from http import HTTPStatus
 from itertools import combinations
 from operator import or_
 from typing import Any, Final
@@ -24,7 +25,6 @@ from raftbook.serving.api.http.problem_codes import merged
 from raftbook.serving.api.reading.query import PATH_PARAMETERS, Parameter, Query
 from raftbook.serving.server.formats.media_types import CBOR, JSON
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
-from raftbook.serving.server.formats.statuses import phrase_of
 from raftbook.vocabulary.commands import TABLE, RaiseLevel
 from raftbook.vocabulary.types import Role
 
@@ -254,7 +254,7 @@ def _parameter(parameter: Parameter, place: str, limits: LimitsConfig) -> Json:
 
 def _answer(declared: Endpoint, status: int, schema: Json) -> Json:
     answer: Json = {
-        "description": phrase_of(status),
+        "description": HTTPStatus(status).phrase,
         "content": {media_type: {"schema": schema} for media_type in declared.media_types},
     }
     headers: Json = {name: _header(description) for name, description in declared.headers.items()}
@@ -274,7 +274,7 @@ def _header(description: str, schema: Json | None = None) -> Json:
 def _problem(status: int, codes: tuple[str, ...], schemas: _Schemas) -> Json:
     schema = {**schemas.problem, "properties": {"status": {"const": status}, "code": {"enum": list(codes)}}}
     problem: Json = {
-        "description": f"{phrase_of(status)}: {_listed(codes)}",
+        "description": f"{HTTPStatus(status).phrase}: {_listed(codes)}",
         "content": {"application/problem+json": {"schema": schema}},
     }
     if status in (429, 503, 507):

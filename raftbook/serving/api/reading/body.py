@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeVar
+from typing import Final
 
 import cbor2
 import msgspec
@@ -46,7 +46,6 @@ _LENGTH_BYTES: Final = {24: 1, 25: 2, 26: 4, 27: 8}
 
 _EMPTY_BODIES: Final = (b"", b"{}", b"[]", b'""', b"null", b"\xa0", b"\xf6")
 """The bodies that count as empty. The last two are CBOR's empty map and null."""
-_ReadT = TypeVar("_ReadT")
 _array_decoder: Final = msgspec.json.Decoder(list[msgspec.Raw])
 
 
@@ -77,7 +76,7 @@ async def read_fields(request: Request, query: Query, limits: LimitsConfig) -> d
     return _joined(await _read_object(request, limits), _fields_outside(query))
 
 
-async def read_document(request: Request, limits: LimitsConfig, kind: type[_ReadT]) -> _ReadT:
+async def read_document[ReadT](request: Request, limits: LimitsConfig, kind: type[ReadT]) -> ReadT:
     """Parses a body that is not a command into `kind`. Raises the same errors as `read_command`."""
     is_cbor = body_media_type(request) == CBOR
     body = await read_body(request.scope, request.receive, limits.max_body_bytes)
@@ -87,9 +86,9 @@ async def read_document(request: Request, limits: LimitsConfig, kind: type[_Read
         malformed("body", str(error)[:200])
 
 
-async def read_array(
-    request: Request, limits: LimitsConfig, read: Callable[[Source, int], _ReadT]
-) -> list[_ReadT | InvalidCommandError]:
+async def read_array[ReadT](
+    request: Request, limits: LimitsConfig, read: Callable[[Source, int], ReadT]
+) -> list[ReadT | InvalidCommandError]:
     """Calls `read` on each element of the body's array and its position. Returns each result or InvalidCommandError.
 
     Raises an error if the body is not an array, or has too many elements.
@@ -97,7 +96,7 @@ async def read_array(
     is_cbor = body_media_type(request) == CBOR
     body = await read_body(request.scope, request.receive, limits.max_body_bytes)
     most = limits.max_commands_per_request
-    found: list[_ReadT | InvalidCommandError] = []
+    found: list[ReadT | InvalidCommandError] = []
     for element in elements_from_cbor(body, most) if is_cbor else _elements_from_json(body, most):
         if found and len(found) % PART == 0:
             await service_of(request.scope).slices.yield_now()

@@ -141,7 +141,7 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
         wait_s = _USUAL_WAIT_S if wait is None and wait_s is None else _known_wait_s(wait, wait_s)
         request_id = _id_text(given[_ID_AT])
         stamp = None if given[_ID_AT + 3] is None else read_stamp(given[_ID_AT + 3])
-    except (msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError):
+    except msgspec.DecodeError, UnicodeError, RecursionError, InvalidCommandError, ProblemError:
         return None
     return CommandRequest(command, wait_s, request_id, stamp) if len(request_id) <= MAX_REQUEST_ID_BYTES else None
 

@@ -112,7 +112,7 @@ class NeedHandlers(Handlers):
             # Decode it as a plain dict, since a peer with a later release may send fields that we do not know.
             told = msgspec.json.decode(answer.body, type=dict[str, Any])
             return msgspec.convert([told.get(name) for name in Condition._fields], Condition)
-        except (NoQuorumError, BusyError, msgspec.DecodeError):
+        except NoQuorumError, BusyError, msgspec.DecodeError:
             return None
 
     async def _condition(self, wait_s: float) -> Condition:

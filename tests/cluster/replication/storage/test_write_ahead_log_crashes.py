@@ -161,7 +161,7 @@ class LogMachine(RuleBasedStateMachine):
     def attempt(self, work, also_allowed_base: int = 0) -> bool:
         try:
             work()
-        except (PowerLossError, StorageError):
+        except PowerLossError, StorageError:
             self.restart(self.command_count, also_allowed_base)
             return False
         return True

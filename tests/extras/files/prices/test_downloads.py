@@ -218,7 +218,11 @@ def test_an_ambiguous_or_incomplete_time_is_refused_with_the_reason(times, words
 def test_the_repeated_hour_at_the_end_of_dst_is_refused_with_working_advice(head, form, first, read):
     def text(zones, day="03"):
         times = (f"2024-11-{day} {clock} {zone}" for clock, zone in zip((first, "01:45", "01:00"), zones, strict=True))
-        return head + "".join(map(form.format, times, (5, 5, 5.1))) + form.format(f"2024-11-{day} 02:00 EST", 5)
+        return (
+            head
+            + "".join(map(form.format, times, (5, 5, 5.1), strict=False))
+            + form.format(f"2024-11-{day} 02:00 EST", 5)
+        )
 
     with pytest.raises(PriceFileError, match=r"line 4: .*01:00.* hour that US/Eastern repeats.* -0400 .* -0500"):
         read(text(["US/Eastern"] * 3))
