@@ -104,7 +104,7 @@ def order_fields() -> str:
             kind = get_args(hint)[0]
             text = "int | str | datetime" if name in times else "NumberLike" if kind is Raw else kind.__name__
             lines.append(f"    {name}: {'IdLike' if name == 'client_order_id' else text} | None")
-    return "\n".join([*lines, "", "", "offer_to_pydantic(list(globals().values()))"])
+    return "\n".join(lines)
 
 
 def _hint(hint: Any) -> str:
