@@ -21,7 +21,17 @@ from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import report_view
 from cli.display.spreadsheet import print_report
 from raftbook.errors import OutcomeUnknownError
-from raftbook.vocabulary.commands import COMMANDS, CancelAfter, CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
+from raftbook.vocabulary.commands import (
+    COMMANDS,
+    CancelAfter,
+    CancelAll,
+    CancelOrder,
+    NewList,
+    NewOrder,
+    ReplaceOrder,
+    Trait,
+    ops_with,
+)
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -222,9 +232,7 @@ def _submit_again(command: Json) -> str:
     """Returns advice for an unknown outcome. It names the command's id, since that may have been generated."""
     from raftbook.client.outgoing import may_be_repeated
 
-    if command["op"] == "add_question":
-        return "run the same command again; it is refused if the question was added"
-    if command["op"].startswith("correct_") or command["op"] == "pay_dividend":
+    if command["op"] in ops_with(Trait.RUNS_ONCE):
         return "run the same command again; it is executed only once"
     if not may_be_repeated(command):
         return "check what it has changed before you submit it again"

@@ -14,6 +14,7 @@ Each file imports only files that are listed below it, except for two types that
     snapshot.py                 the state as plain values, and back
     invariants.py               checks the invariants of the whole state
     money_invariants.py         the invariants of balances, holds and positions
+    timers.py                   all that happens at a log time, without a command
     adjustments.py              corrections and dividends: a plan of money movements, applied atomically
     broken_trades.py            the last price and the stops after a trade was taken back
     questions.py                questions with several answers

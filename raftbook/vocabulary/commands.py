@@ -12,6 +12,7 @@ whether the price is on its tick.
 from __future__ import annotations
 
 from enum import Enum, auto
+from enum import Flag as EnumFlag
 from typing import Annotated, Any, Final, NamedTuple, cast, get_args
 
 from msgspec import defstruct
@@ -699,6 +700,18 @@ class Route(Enum):
     """Nowhere: each shard has its own keys, nodes and money."""
 
 
+class Trait(EnumFlag):
+    """What other code needs to know about some commands."""
+
+    NONE = 0
+    OWN_ACCOUNTS = auto()
+    """It changes only the accounts that it names. So its unknown outcome concerns no other account."""
+    RUNS_ONCE = auto()
+    """The exchange knows a repeat, and does not execute it. A person may send it again, even without `may_repeat`."""
+    LATE_REPEATS = auto()
+    """Its handler checks the time limit, because a repeat gets its answer even if it is late."""
+
+
 class Row(NamedTuple):
     """The metadata of one command type."""
 
@@ -716,14 +729,19 @@ class Row(NamedTuple):
     route: Route
     refusal: EventKind
     """The kind of the event that refuses the command."""
+    traits: Trait = Trait.NONE
 
 
 _OF_ADJUSTMENT: Final = EventKind.ADJUSTMENT_REJECTED
+_OF_TRANSFER: Final = EventKind.TRANSFER_REJECTED
+_OWN: Final = Trait.OWN_ACCOUNTS
+_ONCE: Final = Trait.RUNS_ONCE
+_MONEY: Final = Trait.OWN_ACCOUNTS | Trait.LATE_REPEATS
 TABLE: Final = (
-    Row(1, "new", NewOrder, 1, Role.TRADE, True, Route.SYMBOL, EventKind.ORDER_REJECTED),
-    Row(2, "cancel", CancelOrder, 1, Role.TRADE, True, Route.ORDER, EventKind.CANCEL_REJECTED),
-    Row(3, "cancel_all", CancelAll, 1, Role.TRADE, False, Route.ALL, EventKind.CANCEL_REJECTED),
-    Row(4, "replace", ReplaceOrder, 1, Role.TRADE, False, Route.ORDER, EventKind.REPLACE_REJECTED),
+    Row(1, "new", NewOrder, 1, Role.TRADE, True, Route.SYMBOL, EventKind.ORDER_REJECTED, _OWN),
+    Row(2, "cancel", CancelOrder, 1, Role.TRADE, True, Route.ORDER, EventKind.CANCEL_REJECTED, _OWN),
+    Row(3, "cancel_all", CancelAll, 1, Role.TRADE, False, Route.ALL, EventKind.CANCEL_REJECTED, _OWN),
+    Row(4, "replace", ReplaceOrder, 1, Role.TRADE, False, Route.ORDER, EventKind.REPLACE_REJECTED, _OWN),
     Row(5, "add_instrument", AddInstrument, 1, Role.ADMIN, True, Route.SYMBOL, EventKind.INSTRUMENT_REJECTED),
     Row(6, "set_status", SetStatus, 1, Role.ADMIN, False, Route.SYMBOL, EventKind.STATUS_REJECTED),
     Row(7, "tick", Tick, 1, Role.ADMIN, True, Route.ALL, EventKind.COMMAND_REJECTED),
@@ -735,28 +753,28 @@ TABLE: Final = (
     Row(13, "promote_node", PromoteNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
     Row(14, "remove_node", RemoveNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
     Row(15, "add_asset", AddAsset, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.ASSET_REJECTED),
-    Row(16, "deposit", Deposit, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.TRANSFER_REJECTED),
-    Row(17, "withdraw", Withdraw, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.TRANSFER_REJECTED),
-    Row(18, "transfer", Transfer, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.TRANSFER_REJECTED),
+    Row(16, "deposit", Deposit, 3, Role.ADMIN, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
+    Row(17, "withdraw", Withdraw, 3, Role.ADMIN, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
+    Row(18, "transfer", Transfer, 3, Role.ADMIN, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
     Row(19, "set_fees", SetFees, 3, Role.ADMIN, False, Route.SYMBOL, EventKind.FEES_REJECTED),
     Row(20, "set_credit", SetCredit, 3, Role.ADMIN, False, Route.CLUSTER, EventKind.ACCOUNT_REJECTED),
     Row(21, "set_account_status", SetAccountStatus, 3, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
     Row(22, "cancel_after", CancelAfter, 3, Role.TRADE, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
-    Row(23, "new_list", NewList, 4, Role.TRADE, True, Route.SYMBOL, EventKind.LIST_REJECTED),
+    Row(23, "new_list", NewList, 4, Role.TRADE, True, Route.SYMBOL, EventKind.LIST_REJECTED, _OWN),
     Row(24, "set_schedule", SetSchedule, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.SCHEDULE_REJECTED),
     Row(25, "settle", Settle, 4, Role.ADMIN, True, Route.SYMBOL, EventKind.SETTLE_REJECTED),
     Row(26, "set_limits", SetLimits, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.LIMITS_REJECTED),
     Row(27, "clear_book", ClearBook, 4, Role.ADMIN, False, Route.SYMBOL, EventKind.CLEAR_REJECTED),
     Row(28, "set_account_limits", SetAccountLimits, 6, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
-    Row(29, "add_question", AddQuestion, 6, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
+    Row(29, "add_question", AddQuestion, 6, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED, _ONCE),
     Row(30, "settle_question", SettleQuestion, 6, Role.ADMIN, True, Route.CLUSTER, EventKind.SETTLE_REJECTED),
-    Row(31, "correct_trade", CorrectTrade, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(31, "correct_trade", CorrectTrade, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT, _ONCE),
     Row(32, "correct_settlement", CorrectSettlement, 6, Role.ADMIN, False, Route.SYMBOL, _OF_ADJUSTMENT),
     Row(33, "correct_question", CorrectQuestion, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
-    Row(34, "pay_dividend", PayDividend, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
-    Row(35, "correct_payment", CorrectPayment, 7, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(34, "pay_dividend", PayDividend, 6, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT, _ONCE),
+    Row(35, "correct_payment", CorrectPayment, 7, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT, _ONCE),
     Row(36, "edit_question", EditQuestion, 7, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
-    Row(37, "refund_question", RefundQuestion, 8, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT),
+    Row(37, "refund_question", RefundQuestion, 8, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT, _ONCE),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -794,6 +812,11 @@ OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
     CorrectTrade: tuple(name for name in CorrectTrade._fields[4:] if name != "allow_debt"),
 }
 """Only a node sets these fields, so no interface may take them from a client."""
+
+
+def ops_with(trait: Trait) -> frozenset[str]:
+    """Returns the names of the commands that have this trait."""
+    return frozenset(row.op for row in TABLE if trait in row.traits)
 
 
 def field_counts(kind: type[Command], feature_level: int = NEWEST_LEVEL) -> tuple[int, ...]:

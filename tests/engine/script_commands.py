@@ -52,7 +52,6 @@ from raftbook.engine import (
     Settle,
     SettleQuestion,
     Side,
-    Tick,
     TimeInForce,
     TradingStatus,
     Transfer,
@@ -62,8 +61,8 @@ from raftbook.engine import (
 from raftbook.formats.json import command_from_fields
 from raftbook.formats.json.typed.iso_times import parse_time as parse_iso_time
 from raftbook.time_zones import with_offsets
-from raftbook.vocabulary.commands import TAIL
-from raftbook.vocabulary.fields import Amount, Field, Flag, Whole, Word
+from raftbook.vocabulary.commands import COMMANDS, TAIL
+from raftbook.vocabulary.fields import Accounts, Amount, Field, Flag, Items, Whole, Word, fields_of
 from raftbook.vocabulary.types import DAY_NS
 
 if TYPE_CHECKING:
@@ -86,10 +85,19 @@ def parse_command(line: str) -> Command:
     if words[0] == "schedule":
         return _schedule(words[1], words[2:])
     named = dict(word.split("=", 1) for word in words if "=" in word)
-    command = _command([word for word in words if "=" not in word], named)
+    plain = [word for word in words if "=" not in word]
+    is_by_fields = len(plain) == 1 and plain[0] in COMMANDS
+    command = _by_fields(COMMANDS[plain[0]], named) if is_by_fields else _command(plain, named)
     if named:
         raise ValueError(f"no such terms here: {', '.join(named)}, in: {line}")
     return command
+
+
+def _by_fields(kind: type[Command], named: dict[str, str]) -> Command:
+    """Any command of TABLE, with `name=value` for each field. Takes out of `named` whatever it has use for."""
+    values = {field.name: None for field in fields_of(kind) if field.is_optional}
+    values |= {field.name: _value(field, named.pop(field.name)) for field in fields_of(kind) if field.name in named}
+    return kind(**values)
 
 
 def _schedule(symbol: str, words: list[str]) -> Command:
@@ -167,8 +175,6 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
             return SetAccountLimits(account, orders, allowance, not_after)
         case ["clear", symbol]:
             return ClearBook(symbol, not_after)
-        case ["tick"]:
-            return Tick(not_after)
         case ["key", "revoke", key_id]:
             return RevokeKey(key_id, not_after)
         case ["key", key_id, role, *accounts]:
@@ -339,14 +345,16 @@ def _new_order(
         _optional(named, "display", _number),
         _optional(named, "expire", parse_time),
         _optional(named, "stp", MODES.__getitem__),
-        **{field.name: _of_tail(field, named.pop(field.name)) for field in TAIL if field.name in named},
+        **{field.name: _value(field, named.pop(field.name)) for field in TAIL if field.name in named},
     )
 
 
-def _of_tail(field: Field, text: str) -> object:
+def _value(field: Field, text: str) -> object:
     if isinstance(field.kind, Word):
         return field.kind.labels[text]
-    return {Whole: int, Amount: _number, Flag: {"true": True}.__getitem__}.get(type(field.kind), str)(text)
+    if isinstance(field.kind, Items | Accounts):
+        return tuple(text.split(","))
+    return {Whole: parse_time, Amount: _number, Flag: {"true": True}.__getitem__}.get(type(field.kind), str)(text)
 
 
 def _optional[Value](named: dict[str, str], name: str, parse: Callable[[str], Value]) -> Value | None:

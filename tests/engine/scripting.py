@@ -53,6 +53,7 @@
     fill_dividends 49                                   so many dividends on USD; no answer
     fill_sessions alice                                 as many sessions as an account may have; no answer
     tick
+    clear_book symbol=ACME                              any command of TABLE, by its name and its fields
     malformed no such bytes
     pass                                                an entry without commands
     book ACME                                           shows the book, every order as quantity (client order id)

@@ -50,6 +50,7 @@ from raftbook.client.pipelining import MAY_BE_OWN_COPY, retried
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.extras.files.orders.lines import Line
 from raftbook.formats.json import value_of_field
+from raftbook.vocabulary.commands import Trait, ops_with
 from raftbook.vocabulary.types import Reason
 
 if TYPE_CHECKING:
@@ -65,7 +66,6 @@ ROW_VALID_FOR_S: Final = 60
 """A file's commands are valid this long by default, to outlast a short outage. Not for pipes: quotes go stale."""
 ACCOUNT_RETRY_S: Final = 60.0
 """How long to retry the lookup of the API key's account when reading a pipe. Orders are retried for just as long."""
-_DONE_ONCE: Final = ("correct_trade", "correct_payment", "pay_dividend", "refund_question")
 
 
 def submit_file(file: str, options: FileOptions, *, access: Access, output: OutputFormat | None) -> None:
@@ -251,8 +251,8 @@ class BulkSubmission:
             sentence += " until their own time limits, or else"
         sentence += f" for up to {LIFETIME_S if self._is_pipe else ROW_VALID_FOR_S:g} s"
         doubtful = [command for command in lost if not may_be_repeated(command.document)]
-        if doubtful and all(command.document["op"] in _DONE_ONCE for command in doubtful):
-            sentence += "; a correction or dividend that is sent again happens only once; see `raftbook correct list`"
+        if doubtful and all(command.document["op"] in ops_with(Trait.RUNS_ONCE) for command in doubtful):
+            sentence += "; each of them happens only once, even if it is sent again"
         elif doubtful:
             first = doubtful[0]
             sentence += (

@@ -6,6 +6,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from raftbook.vocabulary.commands import Trait, ops_with
+
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
@@ -16,8 +18,7 @@ MOST_ACCOUNTS: Final = 1_000
 """The most accounts that one sender's unknown outcomes name. With more, they count for all accounts."""
 STRAY_KEPT_NS: Final = 60 * 10**9
 """How long after its time limit a stray is remembered, for a `cancel_all` whose report is late."""
-_OF_OWN_ACCOUNTS: Final = ("new", "new_list", "cancel", "cancel_all", "replace", "deposit", "withdraw", "transfer")
-"""The commands whose unknown outcome concerns only the accounts that they name. To others, they are anybody's."""
+_OF_OWN_ACCOUNTS: Final = ops_with(Trait.OWN_ACCOUNTS)
 _ACCOUNT_FIELDS: Final = ("account", "to_account", "maker_account", "taker_account")
 
 

@@ -59,16 +59,6 @@ _FROM_ORDER: Final = Parameter("from_order_id", {"type": "string"}, f"From the {
 _TAG: Final = "Shards"
 _ORIGIN: Final = re.compile(r"([a-z0-9-]{1,24}):([A-Za-z0-9._:\-]{1,64})", re.ASCII)
 _CURSOR: Final = re.compile(r"([a-z0-9-]{1,24}):([0-9]{1,19})", re.ASCII)
-_OF_ONE_VENUE: Final = (
-    "add_question",
-    "edit_question",
-    "settle_question",
-    "refund_question",
-    "correct_trade",
-    "correct_question",
-    "correct_payment",
-    "pay_dividend",
-)
 _ADDED_UP: Final = ("submissions_executed", "orders_accepted", "trades_executed")
 
 
@@ -88,9 +78,9 @@ class ShardHandlers(ForwardingHandlers):
             op = str(declared.command)
             if op == MANY:
                 routes.append(as_on_nodes(declared, self._commands))
-            elif op in _OF_ONE_VENUE:
+            elif op in OF_ONE_CLUSTER:
                 routes.append(as_on_nodes(declared, self._ask_a_node))
-            elif op not in OF_ONE_CLUSTER:
+            else:
                 query = (_SHARD,) if op in (*NAMING_AN_ORDER, *OF_EVERY_SHARD) else ()
                 routes.append(as_on_nodes(declared, partial(self._command, op), *query))
         market, history, orders = MarketHandlers, HistoryHandlers, OrderReadHandlers
