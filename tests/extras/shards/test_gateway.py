@@ -55,6 +55,12 @@ class TestCommands:
         response = await market.http.post("/v1/commands", json=[{"op": "new", **beta()}], params={"stamp": stamp})
         assert (response.status_code, response.json()["code"]) == (409, "stamp_refused")
 
+    async def test_a_batch_whose_retry_would_cancel_its_own_orders_is_refused(self, market):
+        batch = [command("cancel_all", {"account": "alice"}), command("new", beta())]
+        response = await market.http.post("/v1/commands", json=batch, headers={"Idempotency-Key": "k1"})
+        assert (response.status_code, response.json()["field"]) == (400, "Idempotency-Key")
+        assert market.services["south"].state.exchange.registry.last_order_id == 0
+
     async def test_a_batch_is_split_and_answered_in_its_own_order(self, market):
         batch = [
             command("new", order("a1")),

@@ -485,6 +485,8 @@ async def _submit_many(service: NodeExchangeService, request: Request, query: Qu
     stamp, ids = read_stamp(query["stamp"]), MissingIds(request)
     allowed: Sequence[Submission]
     commands = await read_array(request, service.limits, command_reader(service, caller, ids.at))
+    if stamp is None:
+        ids.check_batch(commands)
     allowed, errors = await service.sort_out(caller, commands)
     if stamp is not None:
         allowed, errors = with_refusals(caller, allowed, errors), {}

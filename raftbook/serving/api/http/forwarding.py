@@ -51,7 +51,9 @@ class ForwardingHandlers:
         commands = await read_array(
             request, self._limits, lambda element, place: ids.filled_in(fields_from_json(bytes(element)), place)
         )
-        reports = await self._forwarder.submit(commands, wait_s, read_stamp(query["stamp"]))
+        if (stamp := read_stamp(query["stamp"])) is None:
+            ids.check_batch(commands)
+        reports = await self._forwarder.submit(commands, wait_s, stamp)
         # Leave out the reports of shards: each shard has its own log, so their log indexes cannot be compared.
         indexes = (report["log_index"] for report in reports if "shard" not in report)
         return answer_with(reports, max((index for index in indexes if isinstance(index, int)), default=None))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from hashlib import sha256
 from typing import Final
 
@@ -10,9 +10,13 @@ from starlette.requests import Request
 
 from raftbook.formats.json import Json, value_of_field
 from raftbook.serving.server.formats.headers import header_of
+from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.request import random_client_order_id
+from raftbook.vocabulary.commands import TABLE
 
 _ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
+_UNSAFE: Final = frozenset(row.op for row in TABLE if not row.may_repeat)
+_OPS: Final[dict[type, str]] = {row.kind: row.op for row in TABLE}
 
 
 class MissingIds:
@@ -37,3 +41,18 @@ class MissingIds:
         if name is None or value_of_field(fields.get(name)) is not None:
             return fields
         return {**fields, name: self.at(place)()}
+
+    def check_batch(self, commands: Iterable[object]) -> None:
+        """Refuses a batch whose retry could undo its own orders. Its commands are decoded, or fields for forwarding.
+
+        In a retry of "cancel all, then quote", the cancel would run again, and the quotes would count as duplicates.
+        A batch with a stamp needs no check, since none of its commands runs twice.
+        """
+        if self._key:
+            ops = {str(value_of_field(one.get("op")) if type(one) is dict else _OPS.get(type(one))) for one in commands}
+            if (unsafe := sorted(ops & _UNSAFE)) and not ops.isdisjoint(_ID_FIELDS):
+                malformed(
+                    "Idempotency-Key",
+                    f"a retry would run {unsafe[0]} again, but not the new orders, so nothing was run; send "
+                    f"{unsafe[0]} in a request of its own, or use a stamp in place of this header",
+                )
