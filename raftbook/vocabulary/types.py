@@ -94,7 +94,7 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """The most voters in a cluster. Each one adds a disk and a link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 8
+NEWEST_LEVEL: Final = 9
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
 
 STAMPS_LEVEL: Final = 8

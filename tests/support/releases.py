@@ -23,4 +23,4 @@ RELEASES = [Release(version, int(level), int(protocol)) for version, level, prot
 DATES: dict[str, str] = dict(re.findall(r"^## \[(.+)\] - (.+)$", (_ROOT / "CHANGELOG.md").read_text(), re.MULTILINE))
 """By version: the day of the release, or "unreleased"."""
 
-RELEASED_LEVEL = max(release.feature_level for release in RELEASES if DATES.get(release.version) != "unreleased")
+RELEASED_LEVEL = max(one.feature_level for one in RELEASES if DATES.get(one.version, "unreleased") != "unreleased")
