@@ -17,13 +17,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.formats.json import Json, decimal_text, record_to_json
+from raftbook.records.balance_changes import Change, changes_by
 from raftbook.records.history.money.movements import (
-    Change,
     amount_of,
-    change_by_movement,
-    changes_by_payout,
     changes_by_trade,
-    changes_by_transfer,
     is_collected,
 )
 from raftbook.records.history.money.terms import money_terms
@@ -143,7 +140,7 @@ class Audit:
                 self._contracts[event.symbol].collateral -= event.amount.mantissa
                 if event.cause is Cause.REFUND:
                     self._contracts[event.symbol].positions.pop(event.account, None)
-            self._move(event, change_by_movement(event))
+            self._move(event, *changes_by(event))
         elif isinstance(event, AssetEvent):
             self.flows.pop(event.asset.asset, None)  # Restart the asset's sums: its decimals may have changed.
 
@@ -201,7 +198,7 @@ class Audit:
         if (event.quantity.mantissa, event.amount.mantissa) != (quantity, owed):
             self.problems.append(f"what {event.account} got for {event.symbol} does not fit its position")
         contract.collateral -= event.amount.mantissa
-        for change in changes_by_payout(event):
+        for change in changes_by(event):
             self._move(event, change)
 
     def _value(self, symbol: str, quantity: int, price: int) -> int:
@@ -211,7 +208,7 @@ class Audit:
         return amount_of(notional, instrument, self._quote_of(symbol))
 
     def _transfer(self, event: TransferEvent) -> None:
-        for change in changes_by_transfer(event):
+        for change in changes_by(event):
             self._move(event, change)
         if event.op is not TransferType.TRANSFER:
             flow = "deposits" if event.op is TransferType.DEPOSIT else "withdrawals"

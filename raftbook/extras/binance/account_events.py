@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple, NoReturn
 
 import msgspec
@@ -32,17 +32,13 @@ from raftbook.serving.service.order_pasts import KnownOrder, best_known_parts
 from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import (
-    AccountEvent,
     Event,
-    FillCorrection,
-    MovementEvent,
     OrderEvent,
     OrderState,
     Trade,
-    TransferEvent,
 )
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, Number, OrderStatus, Reason, TransferType
+from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, Number, OrderStatus, Reason
 
 _LETTERS: Final = {
     "strategyId": "j",
@@ -161,47 +157,17 @@ class AccountEvents:
 
     def _events_of(self, entry: FeedEntry, feed: Feed) -> Iterator[Json]:
         instruments = instruments_of(feed)
-        assets: dict[str, None] = {}
         time, own = entry.timestamp // MILLISECOND_NS, entry.by_account.get(self.account, ())
         foresight = _foresight(own)
         for event in own:
-            if isinstance(event, OrderEvent | Trade | FillCorrection):
-                instrument = instruments[event.symbol]
-                if is_listed(instrument) and not isinstance(event, FillCorrection):
-                    yield from self._reports(event, foresight, instrument)
-                # Even instruments that this API does not list, such as contracts, change balances.
-                assets |= dict.fromkeys(filter(None, (instrument.base_asset, instrument.quote_asset)))
-        if self.account in entry.with_money(instruments):
-            for asset, delta in self._transfers([*own, *entry.of_money]):
-                yield {"e": "balanceUpdate", "E": time, "a": asset, "d": delta, "T": time}
-                assets[asset] = None
-            assets |= dict.fromkeys(filter(None, self._received(entry.of_money, instruments)))
-            assets |= dict.fromkeys(entry.paid.get(self.account, ()))
-        if assets:
+            if isinstance(event, OrderEvent | Trade) and is_listed(instrument := instruments[event.symbol]):
+                yield from self._reports(event, foresight, instrument)
+        for change in entry.payments.get(self.account, ()):
+            yield {"e": "balanceUpdate", "E": time, "a": change.asset, "d": number_text(change.amount), "T": time}
+        # Even instruments that this API does not list, such as contracts, change balances.
+        if assets := entry.with_money(instruments).get(self.account):
             balances = [self._balance(asset, feed) for asset in assets]
             yield {"e": "outboundAccountPosition", "E": time, "u": time, "B": balances}
-
-    def _transfers(self, events: Iterable[Event]) -> Iterator[tuple[str, str]]:
-        """Yields (asset, balance change) for each transfer, correction and dividend of this account."""
-        for event in events:
-            if isinstance(event, MovementEvent) and event.account == self.account:
-                yield event.asset, number_text(event.amount)
-            elif isinstance(event, TransferEvent) and not event.duplicate:
-                amount = number_text(event.amount)
-                if event.account == self.account:
-                    yield event.asset, amount if event.op is TransferType.DEPOSIT else f"-{amount}"
-                if event.to_account == self.account:
-                    yield event.asset, amount
-
-    def _received(self, events: Iterable[Event], instruments: Mapping[str, Instrument]) -> Iterator[str | None]:
-        """Yields the assets whose balance changed through transfers, credit, or fees paid to this account."""
-        for event in events:
-            if (isinstance(event, TransferEvent) and self.account in (event.account, event.to_account)) or (
-                isinstance(event, AccountEvent) and event.account.account == self.account
-            ):
-                yield event.asset
-            elif isinstance(event, Trade) and instruments[event.symbol].fee_account == self.account:
-                yield from (instruments[event.symbol].quote_asset, event.maker_fee_asset, event.taker_fee_asset)
 
     def _balance(self, asset: str, feed: Feed) -> Json:
         """Returns the current balance, which may already include later log entries."""

@@ -118,25 +118,6 @@ def _is_about_orders(event: Event) -> bool:
     return isinstance(event, _ABOUT_ORDERS)
 
 
-def accounts_with_money(events: Iterable[Event], instruments: Mapping[str, Instrument]) -> set[str | None]:
-    """The accounts whose balances may have changed. O(events)."""
-    found: set[str | None] = set()
-    for event in events:
-        if isinstance(event, PositionEvent | MovementEvent):
-            found.add(event.account)
-        elif isinstance(event, TransferEvent):
-            found |= {event.account, event.to_account}
-        elif isinstance(event, AccountEvent):
-            found.add(event.account.account)
-        elif isinstance(event, OrderEvent | Trade):
-            fee_account = instruments[event.symbol].fee_account
-            if fee_account is not None:
-                found.update(accounts_of(event))
-                if isinstance(event, Trade):
-                    found.add(fee_account)
-    return found
-
-
 def concerns_symbol(event: Event, symbol: str) -> bool:
     """Whether the event concerns `symbol`.
 

@@ -6,7 +6,7 @@ is derived from the log and always ends at one log index, so nodes at the same i
 An *item* is one stored record, usually an event. A *block* is a compressed run of items; *fresh* items are not in a
 block yet. A *gap* is a range of log entries that the history lacks. *Retention* removes the oldest items.
 
-    money/              what trades and transfers do to balances
+    money/              what trades do to balances, and the sums of all changes
     items.py            the records stored for a log entry
     selection.py        finds these items among events
     extent.py           which log indexes a history covers

@@ -23,13 +23,14 @@ A node asks peers only for entries that its own state includes, so it never rece
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import groupby
 from typing import Final, NamedTuple
 
 import msgspec
 from msgspec import Struct
 
+from raftbook.records.balance_changes import Payment
 from raftbook.vocabulary.codes import FILL_CORRECTED, MONEY_MOVED, POSITION_SETTLED, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import (
@@ -145,6 +146,12 @@ decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
 decode_payout: Final = msgspec.msgpack.Decoder(PositionEvent).decode
 decode_movement: Final = msgspec.msgpack.Decoder(MovementEvent).decode
+PAYMENTS: Final[dict[int, Callable[[bytes], Payment]]] = {
+    TRANSFERRED: decode_transfer,
+    POSITION_SETTLED: decode_payout,
+    MONEY_MOVED: decode_movement,
+}
+"""The decoder for each kind of item that changes balances, except trades."""
 decode_fill_correction: Final = msgspec.msgpack.Decoder(FillCorrection).decode
 decode_order_event: Final = msgspec.msgpack.Decoder(OrderEvent).decode
 decode_match: Final = msgspec.msgpack.Decoder(PreventedMatch).decode

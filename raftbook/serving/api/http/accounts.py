@@ -19,7 +19,6 @@ from raftbook.queries.listings import chosen_symbols, live_contracts
 from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of, quote_assets_of
 from raftbook.queries.worth import Medians, Prices, Worth, account_worth, assets_of_account, held_by, priced_symbols
 from raftbook.records.feed import Feed
-from raftbook.records.feed.accounts import accounts_with_money
 from raftbook.serving.api.http.answers import FeeAccount
 from raftbook.serving.api.http.deposits import Deposits
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
@@ -249,13 +248,13 @@ async def of_all_accounts[FoundT](
         latest = feed()
         instruments, entries = instruments_of(latest), latest.entries_after(index)
         index = latest.index
-        changed: set[str | None] = set()
+        changed: set[str] = set()
         # The feed has no entries after `index` in the first pass, or after a snapshot was loaded. Read every account.
         if entries is None:
             waiting, found = list(active_accounts(latest)), {}
         else:
-            changed = changed.union(*(accounts_with_money(entry.events, instruments) for entry in entries))
-        for account in (*filter(None, changed), *waiting[-SLICE_ACCOUNTS:]):
+            changed = changed.union(*(entry.with_money(instruments) for entry in entries))
+        for account in (*changed, *waiting[-SLICE_ACCOUNTS:]):
             found[account] = read(latest, account)
         del waiting[-SLICE_ACCOUNTS:]
         if not waiting:

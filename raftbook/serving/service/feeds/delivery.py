@@ -86,7 +86,7 @@ _CONCERNED: Final[dict[type, Callable[[FeedEntry, Feed], Iterable[Iterable[str |
     AccountOrders: lambda entry, _: [entry.by_account.keys()],
     AccountFills: lambda entry, _: [entry.fills.keys()],
     AccountBalances: lambda entry, feed: [entry.with_money(feed.exchange.instruments)],
-    AccountPositions: lambda entry, feed: [entry.by_account.keys(), entry.paid.keys(), *entry.revalued(feed.exchange)],
+    AccountPositions: lambda entry, feed: [entry.by_account.keys(), entry.paid, *entry.revalued(feed.exchange)],
 }
 """For each channel type that can sleep, a function that returns the symbols or accounts that an entry may affect."""
 
