@@ -12,6 +12,7 @@ import contextlib
 import ipaddress
 import os
 import socket
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor, Future
 from functools import partial
@@ -19,7 +20,8 @@ from typing import Any, Final, TypeVar
 
 from aiohappyeyeballs import AddrInfoType, start_connection
 
-from raftbook.basics.threads import fulfil, has_greenlets, start_real_thread, unpatched
+from raftbook.basics.systems import CAN_FORK
+from raftbook.basics.threads import has_greenlets, start_real_thread, unpatched
 
 LOOKUP_TIMEOUT_S: Final = 30.0
 """The time limit of a DNS lookup. By default, the system tries up to three name servers twice, for 5 s each."""
@@ -27,6 +29,8 @@ HEAD_START_S: Final = 0.25
 """The delay before the next address is tried. It is also the wait for a new lookup before cached addresses are used."""
 
 _Result = TypeVar("_Result")
+_SOCKETS: Final[weakref.WeakKeyDictionary[socket.socket, os.stat_result]] = weakref.WeakKeyDictionary()
+"""The sockets of all diallers, each with the identity of its descriptor."""
 
 
 class DialError(OSError):
@@ -60,7 +64,7 @@ class Dialler:
                 # gevent may have replaced the class of sockets since the import. anyio takes only the new one.
                 kind = socket.socket if has_greenlets() else _Socket
                 return await start_connection(
-                    addresses, happy_eyeballs_delay=HEAD_START_S, socket_factory=lambda one: kind(*one[:3])
+                    addresses, happy_eyeballs_delay=HEAD_START_S, socket_factory=lambda one: _own(kind(*one[:3]))
                 )
         except TimeoutError as error:
             raise DialError(f"no TCP connection within {timeout_s:g} s{where}") from error
@@ -86,6 +90,29 @@ class _Socket(socket.socket):
             self.detach()
         elif self.fileno() != -1:
             self.close()
+
+
+def _own(connection: socket.socket) -> socket.socket:
+    if CAN_FORK:
+        _SOCKETS[connection] = os.fstat(connection.fileno())
+    return connection
+
+
+def _drop_in_child() -> None:
+    """Drops a forked child's copies of the connections. They would keep each one open after the parent has died.
+
+    It puts /dev/null in their place. A shutdown, or a change of the shared selector, would hit the parent too. After
+    a plain close, the inherited objects could later close a file that has got the same number.
+    """
+    for connection, identity in list(_SOCKETS.items()):
+        with contextlib.suppress(OSError):  # It is closed. uvloop may have done that without telling the socket.
+            if os.path.samestat(os.fstat(connection.fileno()), identity):
+                with open(os.devnull, "rb", buffering=0) as nothing:  # noqa: PTH123 (no path is needed)
+                    os.dup2(nothing.fileno(), connection.fileno(), inheritable=False)
+
+
+if CAN_FORK:
+    os.register_at_fork(after_in_child=_drop_in_child)
 
 
 @contextlib.contextmanager
@@ -145,16 +172,20 @@ class _DaemonThreads(Executor):
     """Runs each DNS lookup in its own daemon thread.
 
     A lookup cannot be interrupted. In the loop's default pool, it would delay other work and the exit of the process.
+    Only the loop's thread touches the future. Under gevent, its lock cannot wake another thread.
     """
 
     def submit(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> Future[_Result]:
-        result: Future[_Result] = Future()
-        run = partial(fulfil, result, partial(function, *arguments, **named))
-        try:
-            start_real_thread(run, "lookup")
-        except RuntimeError as error:
-            if "interpreter shutdown" not in str(error):
-                raise
-            # Run it inline: Python 3.12.1 starts no thread during `atexit`, where a handler may need to cancel orders.
-            run()
+        result, loop = Future[_Result](), asyncio.get_running_loop()
+        result.set_running_or_notify_cancel()
+
+        def run() -> None:
+            try:
+                settle = partial(result.set_result, function(*arguments, **named))
+            except Exception as error:  # noqa: BLE001 (the future raises it)
+                settle = partial(result.set_exception, error)
+            with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                loop.call_soon_threadsafe(settle)
+
+        start_real_thread(run, "lookup")
         return result

@@ -14,6 +14,7 @@ from raftbook.errors import UnreachableError
 from raftbook.security.tls import client_context
 from tests.support.certificates import expire, make_certificates
 from tests.support.raw_http import serving
+from tests.support.sample_orders import ACME
 
 
 @pytest.fixture(scope="module")
@@ -72,6 +73,19 @@ async def test_an_invalid_node_certificate_is_refused_with_the_specific_cause(fo
     tls = context_of(folder, certificate)
     for reason in await reasons_at(tls, host=host, ca_file=folder / "ours/ca.pem"):
         assert re.search(words, reason)
+
+
+async def test_requests_and_websockets_ignore_the_final_dot_of_a_name(tmp_path):
+    certificates = make_certificates(tmp_path, ["n1"])
+    certificates.renew("n1", hosts=["localhost"], now=datetime.now(UTC), days=10)
+    (tls := ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)).load_cert_chain(tmp_path / "n1.pem", tmp_path / "n1.key")
+    async with (
+        serving(tls=tls) as (_, (_, port)),
+        RaftbookClient(f"https://localhost.:{port}", ca_file=tmp_path / "ca.pem") as client,
+    ):
+        await (node := client.at(client.url)).add_instrument(ACME)
+        async with node.feed("book", "ACME") as feed:
+            assert (await anext(feed))["type"] == "snapshot"
 
 
 async def test_an_untrusted_certificate_error_names_the_ca_file_option(folder):

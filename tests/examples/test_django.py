@@ -54,7 +54,8 @@ from views import buy, venue
 import raftbook
 del django.db.connections["default"]  # After --preload, Django would share this one between greenlets.
 urlpatterns = [django.urls.path("buy/<symbol>/<uuid:name>", buy)]
-venue.cluster()  # As `raftbook.connect` does. The parent has connections when it forks.
+if "NO_CALL" not in os.environ:
+    venue.cluster()  # As `raftbook.connect` does. The parent has connections when it forks.
 
 folders = dict.fromkeys(["data_folder_in", "data_folder_out", "control_folder"], "queue")
 jobs = Celery(broker="filesystem://", broker_transport_options={**folders, "polling_interval": 0.1})
@@ -92,6 +93,18 @@ with connect() as first, connect() as second:
     with gevent.Timeout(0.1, False):
         list(first.feed("trades", "ACME"))
     print(len(first.orders()))
+"""
+
+PATCHED_AFTER_FORK = """
+import os, raftbook
+venue = raftbook.SyncClient(os.environ["RAFTBOOK_URL"], api_key=os.environ["TRADE_KEY"], ca_file=os.environ["CA_FILE"])
+if os.fork():
+    os.wait()
+else:
+    from gevent import monkey; monkey.patch_all()
+    for _ in range(3):
+        print(venue.buy("ACME", 1, price=1, account="green")["status"], flush=True)
+os._exit(0)
 """
 
 
@@ -134,8 +147,16 @@ async def test_two_clients_with_their_feeds_pipelines_and_sessions_work_under_ge
     assert output.decode().splitlines() == ["40 update None", "0 1 2 [] {'accepted'}", "52"]
 
 
+async def test_a_client_that_was_made_before_gevent_has_patched_python_works_over_tls(cluster, tmp_path):
+    with running(cluster, tmp_path, "-W", "ignore", "-c", PATCHED_AFTER_FORK, stdout=subprocess.PIPE) as program:
+        output, _ = await asyncio.to_thread(program.communicate, timeout=DEADLINE_S)
+    assert output.split() == [b"accepted"] * 3
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("preload", [[], ["--preload"]], ids=["plain", "preload"])
+@pytest.mark.parametrize(
+    "preload", [[], ["--preload"], ["--preload", "--env", "NO_CALL=1"]], ids=["plain", "preload", "preload, no call"]
+)
 @pytest.mark.parametrize("kind", ["sync", "gthread", "gevent"])
 async def test_each_order_is_there_once_after_kills_and_repeated_requests(cluster, tmp_path, kind, preload):
     (view,) = re.findall(r"```python\n(.*?)```", (PROJECT_FOLDER / "docs/back-end.md").read_text(), re.DOTALL)
