@@ -41,7 +41,7 @@ async def refusal_of_key(client: RaftbookClient, access: Access, account: str | 
     try:
         if key.role < needed:
             await client.keys()  # This read needs an admin key, if keys are required.
-        elif key.role is not Role.ADMIN:
+        elif account is not None and key.role is not Role.ADMIN:
             await client.balances(account=account)
     except ProblemError as problem:
         if key.role < needed:

@@ -21,6 +21,7 @@ from functools import wraps
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_type_hints
 
 import typer
+from msgspec import UNSET, UnsetType
 
 from cli.common import completion
 from cli.display.errors import option_of
@@ -408,3 +409,8 @@ ROSTER_COLUMN: Final = (
     "Which roster column has name, first, last, email, id, account or an asset: name=Pupil, USD=3, skip=4."
 )
 ROSTER_ENCODING: Final = "The encoding of a roster that is not Unicode, such as cp1252 or cp1250."
+
+
+def or_unset(account: str | None) -> str | UnsetType:
+    """Returns an optional `--account` as the client takes it. The client refuses None."""
+    return UNSET if account is None else account

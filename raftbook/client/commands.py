@@ -14,11 +14,13 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Final, Unpack, cast
 
 import msgspec
+from msgspec import UNSET
 
 from raftbook.client.arguments import (
     CommandLike,
     NumberLike,
     TimeLike,
+    account_field,
     given,
     named,
     new_order,
@@ -31,7 +33,7 @@ from raftbook.client.arguments import (
 from raftbook.client.batch_sender import Mode, Terms
 from raftbook.client.connection import READ_WAIT_S, Connected
 from raftbook.client.outgoing import is_definite
-from raftbook.client.own_ids import IdLike
+from raftbook.client.own_ids import AccountLike, IdLike
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S
 from raftbook.client.submitting import Submitting
@@ -69,8 +71,8 @@ class Commands(Connected):
         symbol: str,
         quantity: NumberLike | None = None,
         *,
-        price: NumberLike | msgspec.UnsetType | None = msgspec.UNSET,
-        account: IdLike | None = None,
+        price: NumberLike | msgspec.UnsetType | None = UNSET,
+        account: AccountLike = UNSET,
         wait_s: float = DEFAULT_WAIT_S,
         **fields: Unpack[OrderFields],
     ) -> Report:
@@ -78,7 +80,7 @@ class Commands(Connected):
 
         `fields` are the other fields of a new order, such as `client_order_id`, `time_in_force`, `post_only`,
         `expire_time` or `spend`. With a `stop_price` or a `trailing_percent` it is a stop, and with a `peg` a limit
-        order. None counts as a missing field, but a price of None never makes a market order: it raises TypeError,
+        order. None counts as a missing field. But an `account` of None raises TypeError, and so does a price of None,
         unless you give the `order_type`. Raises the errors of `submit_many`.
         """
         order = new_order("buy", symbol, {"quantity": quantity, "price": price, "account": account, **fields})
@@ -90,8 +92,8 @@ class Commands(Connected):
         symbol: str,
         quantity: NumberLike | None = None,
         *,
-        price: NumberLike | msgspec.UnsetType | None = msgspec.UNSET,
-        account: IdLike | None = None,
+        price: NumberLike | msgspec.UnsetType | None = UNSET,
+        account: AccountLike = UNSET,
         wait_s: float = DEFAULT_WAIT_S,
         **fields: Unpack[OrderFields],
     ) -> Report:
@@ -117,7 +119,7 @@ class Commands(Connected):
         orders: Sequence[Mapping[str, object]],
         *,
         symbol: str,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         client_list_id: IdLike | None = None,
         wait_s: float = DEFAULT_WAIT_S,
     ) -> Report:
@@ -128,7 +130,11 @@ class Commands(Connected):
         `client_list_id` gets a random one. A list that is sent again with the same id is entered once. Raises what
         `submit_many` does.
         """
-        names = {**texts(list_type=list_type, symbol=symbol), **given(account=account, client_list_id=client_list_id)}
+        names = {
+            **texts(list_type=list_type, symbol=symbol),
+            **account_field(account),
+            **given(client_list_id=client_list_id),
+        }
         return await self.submit({"op": "new_list", **names, "orders": orders}, wait_s=wait_s)
 
     async def submit_many(self, commands: Sequence[CommandLike], *, wait_s: float = DEFAULT_WAIT_S) -> list[Report]:
@@ -225,7 +231,7 @@ class Commands(Connected):
 
     async def cancel(
         self,
-        account: IdLike | Order | Report | None = None,
+        account: AccountLike | Order | Report = UNSET,
         *,
         client_order_id: IdLike | None = None,
         order_id: int | None = None,
@@ -240,7 +246,7 @@ class Commands(Connected):
         return await self.submit({"op": "cancel", **order_name(account, client_order_id, order_id, symbol)})
 
     async def cancel_all(
-        self, account: IdLike | None = None, *, symbol: str | None = None, side: str | None = None
+        self, account: AccountLike = UNSET, *, symbol: str | None = None, side: str | None = None
     ) -> Report:
         """Cancels all open orders of an account, or only those of one `symbol` or `side` ("buy" or "sell").
 
@@ -248,27 +254,27 @@ class Commands(Connected):
         InvalidCommandError if `account` is not an account but, for example, a symbol.
         """
         report = await self._submit_for(account, {"op": "cancel_all", **given(symbol=symbol, side=side)})
-        if account is not None and report.get("field") == "account":
+        if account is not UNSET and report.get("field") == "account":
             raise InvalidCommandError(report["detail"], "account")
-        if account is not None and "warning" in report:
+        if account is not UNSET and "warning" in report:
             _log.warning("cancel_all(account=%r): %s", account, report["warning"])
         return report
 
-    async def _submit_for(self, account: IdLike | None, command: dict[str, object]) -> Report:
+    async def _submit_for(self, account: AccountLike, command: dict[str, object]) -> Report:
         """Submits a command that needs an account, by default the account of the API key.
 
         It bypasses `submit` after looking that account up. `submit` could wait for the lookup again, and later calls
         could overtake the command meanwhile.
         """
-        if account is not None:
-            return await self.submit({**command, **texts(account=account)})
-        command["account"] = await self._connection.needed_account(None)
+        if account is not UNSET:
+            return await self.submit({**command, **account_field(account)})
+        command["account"] = await self._connection.needed_account()
         (report,) = await self._connection.deliver(self._connection.documents([command]), DEFAULT_WAIT_S)
         return report
 
     async def replace(
         self,
-        account: IdLike | Order | Report | None = None,
+        account: AccountLike | Order | Report = UNSET,
         *,
         client_order_id: IdLike | None = None,
         order_id: int | None = None,
@@ -498,7 +504,7 @@ class Commands(Connected):
         *,
         maker_fee: NumberLike | None = None,
         taker_fee: NumberLike | None = None,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
     ) -> Report:
         """Changes the fees of an instrument, in percent, or with `account` those of one account in it.
 
@@ -507,7 +513,7 @@ class Commands(Connected):
         if (maker_fee is None) != (taker_fee is None):
             raise ValueError("give both maker_fee and taker_fee")
         fees = {} if maker_fee is None else {"maker_fee": maker_fee, "taker_fee": taker_fee}
-        return await self.submit({"op": "set_fees", **texts(symbol=symbol), **given(account=account), **fees})
+        return await self.submit({"op": "set_fees", **texts(symbol=symbol), **account_field(account), **fees})
 
     async def set_credit(self, account: IdLike, asset: str, credit_limit: NumberLike) -> Report:
         """Sets how far the balance of an account may fall below zero in an asset."""
@@ -528,7 +534,7 @@ class Commands(Connected):
         fields = named(account=account, max_open_orders=max_open_orders, allowance=allowance)
         return await self.submit({"op": "set_account_limits", **fields})
 
-    async def cancel_after(self, account: IdLike | None = None, timeout_s: int | None = None) -> Report:
+    async def cancel_after(self, account: AccountLike = UNSET, timeout_s: int | None = None) -> Report:
         """Sets a timer that cancels all orders of an account after `timeout_s`. A new call resets it; 0 stops it."""
         if timeout_s is None:
             raise TypeError("timeout_s: missing; name it, as in cancel_after(timeout_s=30)")

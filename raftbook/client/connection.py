@@ -19,19 +19,21 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self, cast
 
+from msgspec import UNSET
+
 from raftbook.client.arguments import (
     CommandLike,
+    account_field,
     as_document,
     checked_commands,
     freshness,
     given,
     number_text,
-    texts,
 )
 from raftbook.client.batch_sender import Mode, Terms
 from raftbook.client.order_lines import OrderLines
 from raftbook.client.own_account import OwnAccount
-from raftbook.client.own_ids import IdLike
+from raftbook.client.own_ids import AccountLike, IdLike
 from raftbook.client.pending import PendingCommands
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.session import Session
@@ -102,7 +104,7 @@ class ClusterConnection:
         self.nodes = Nodes(list(checked_urls))
         self.nodes.feed_urls = tuple(random.SystemRandom().sample(list(for_feeds), len(for_feeds)))
         self.timeout_s = float(timeout_s)
-        self.own = OwnAccount(given(account=account).get("account"), has_key=api_key is not None)
+        self.own = OwnAccount(account, has_key=api_key is not None)
         self.fetcher = Fetcher()
         self._seed = random.SystemRandom().random()
         """Seeds the shuffle of the nodes' URLs, so that the clients of a failed node spread over the others."""
@@ -182,14 +184,15 @@ class ClusterConnection:
         with submitting.sender(terms) as sender, self.leader.sending() as reported:
             yield Pipeline(submitting, sender, window, reported, self.filled)
 
-    async def needed_account(self, account: IdLike | None) -> str:
-        if account is None and (account := await self.own.name(self.get)) is None:
+    async def needed_account(self, account: AccountLike = UNSET) -> str:
+        name = await self.own.name(self.get) if account is UNSET else self.account(account)
+        if name is None:
             raise TypeError('account: missing; give account="alice" to this call, or to the client or instance')
-        return texts(account=account)["account"]
+        return name
 
-    def account(self, account: IdLike | None) -> str | None:
+    def account(self, account: AccountLike) -> str | None:
         """Returns `account`, or else the client's. Needs no lookup: nodes limit a read to the key's accounts."""
-        return self.own.given if account is None else texts(account=account)["account"]
+        return account_field(account).get("account", self.own.given)
 
     async def cluster(self, *, seeks_leader: bool = True) -> Cluster:
         """Asks a node for the cluster's state, and learns the other nodes from it."""

@@ -4,27 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import lru_cache
-from numbers import Integral, Real
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 from uuid import UUID
 
+from msgspec import UnsetType
+
+from raftbook.basics.references import id_text
 from raftbook.formats.json.typed.spellings import field_named
 
 IdLike: TypeAlias = str | int | UUID
 """An account, a client order id or a reference. The client sends it as text, and answers hold that text."""
+AccountLike: TypeAlias = IdLike | UnsetType
+"""An account, or `msgspec.UNSET` if it is left out. None raises TypeError, since it may be a missing user's id."""
 
 ID_NAMES: Final = frozenset(
     {"account", "to_account", "from_account", "fee_account", "client_order_id", "client_list_id", "reference"}
 )
-
-
-def id_text(value: Any) -> Any:
-    """Returns an integer or a UUID as text. A boolean or a float stays one, and is refused later."""
-    if isinstance(value, UUID):
-        return str(value)
-    if isinstance(value, bool) or not isinstance(value, Real):
-        return value
-    return str(int(value)) if isinstance(value, Integral) else float(value)
 
 
 def with_text_ids(fields: Mapping[str, object]) -> Mapping[str, object]:

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import aclosing
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
+from zlib import crc32
 
+from raftbook.client.arguments import texts
 from raftbook.client.plain_values import plain
 from raftbook.client.tables import IncompleteWarning, Table, documents_of
 from raftbook.client.transport.answers import Answer, document_of
+from raftbook.errors import ProblemError
 
 if TYPE_CHECKING:
     from raftbook.client.documents import Candle, Candles, ReadOptions, Trade
 
 Limit: TypeAlias = int | Literal["all"] | None
 """The most rows to return, or "all". None means the default of the read."""
-Ask: TypeAlias = Callable[..., Awaitable[Answer]]
-"""Sends the request for one page. It takes the options of a read, and parameters by name."""
+Ask: TypeAlias = partial[Coroutine[Any, Any, Answer]]
+"""Sends the request for one page. It holds the path and the filters, and takes the options and more parameters."""
 
 DEFAULT_TRADES: Final = 100
 DEFAULT_CANDLES: Final = 500
@@ -29,27 +34,29 @@ _OF_ORDER: Final = "order-"
 
 
 async def pages(
-    ask: Ask, read: ReadOptions, size: int | None = None, cursor: str | None = None
-) -> AsyncIterator[Table[Any]]:
-    """Yields each page of a list whose answers name the next page."""
+    ask: Ask, read: ReadOptions, size: object = None, cursor: str | None = None
+) -> AsyncGenerator[Table[Any]]:
+    """Yields each page of a list whose answers name the next page.
+
+    A cursor ends with a checksum of the list and its filters. It never supplies a filter, since it travels in links.
+    """
+    filters = sorted((name, str(value)) for name, value in ask.keywords.items() if value is not None)
+    checksum = f"{crc32(repr((ask.args, filters)).encode()):08x}"
     while True:
-        page = _page_of(answer := await ask(read, limit=str(size or ROWS_PER_PAGE), **_from(cursor)))
-        read, cursor = _after(answer, read), page.next_cursor
+        place, _, given = texts(cursor=cursor)["cursor"].partition("~") if cursor is not None else (None, "", "")
+        if given not in ("", checksum):
+            detail = "cursor: it is of another list, or of other filters; give the same filters as for the first page"
+            raise ProblemError(400, "malformed", detail, members={"field": "cursor"})
+        is_order = place is not None and place.startswith(_OF_ORDER)
+        start = {"from_order_id": str(place).removeprefix(_OF_ORDER)} if is_order else {"cursor": place}
+        page = documents_of(answer := await ask(read, limit=str(ROWS_PER_PAGE if size is None else size), **start))
+        order_id = answer.headers.get("Raftbook-Next-Order-Id")
+        place = answer.headers.get("Raftbook-Next-Cursor") if order_id is None else _OF_ORDER + order_id
+        read, cursor = _after(answer, read), place and f"{place}~{checksum}"
+        page.next_cursor, page.is_cut = cursor, cursor is not None
         yield page
         if cursor is None:
             return
-
-
-def _from(cursor: str | None) -> dict[str, str | None]:
-    is_order = isinstance(cursor, str) and cursor.startswith(_OF_ORDER)
-    return {"from_order_id": str(cursor).removeprefix(_OF_ORDER)} if is_order else {"cursor": cursor}
-
-
-def _page_of(answer: Answer) -> Table[Any]:
-    page, order_id = documents_of(answer), answer.headers.get("Raftbook-Next-Order-Id")
-    page.next_cursor = answer.headers.get("Raftbook-Next-Cursor") if order_id is None else _OF_ORDER + order_id
-    page.is_cut = page.next_cursor is not None
-    return page
 
 
 async def rows(
@@ -58,7 +65,8 @@ async def rows(
     """Returns a page of `limit` rows from `cursor` on, or else all those rows, which it reads in pages of `size`."""
     if limit in (None, "all"):
         return _joined([page async for page in pages(ask, read, size, cursor)])
-    return _page_of(await ask(read, limit=str(plain(limit)), **_from(cursor)))
+    async with aclosing(pages(ask, read, plain(limit), cursor)) as found:
+        return await anext(found)
 
 
 async def history_rows(ask: Ask, read: ReadOptions, limit: Limit, cursor: str | None) -> Table[Any]:

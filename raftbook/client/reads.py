@@ -12,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
 
 import msgspec
+from msgspec import UNSET
 
 from raftbook.client import paging
 from raftbook.client.arguments import (
@@ -28,7 +29,7 @@ from raftbook.client.arguments import (
 from raftbook.client.connection import READ_WAIT_S, Connected
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.own_account import lacks_account
-from raftbook.client.own_ids import IdLike, with_text_ids
+from raftbook.client.own_ids import AccountLike, IdLike, with_text_ids
 from raftbook.client.paging import Limit
 from raftbook.client.plain_values import plain
 from raftbook.client.tables import BookTable, Table, documents_of, table_of
@@ -98,7 +99,7 @@ class Reads(Connected):
         self,
         *,
         order_id: int | None = None,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         client_order_id: IdLike | None = None,
         **read: Unpack[ReadOptions],
     ) -> Order:
@@ -106,40 +107,43 @@ class Reads(Connected):
 
         Raises ProblemError with the code `unknown_order` if there is no such order.
         """
-        account = self._connection.account(account)
+        name = self._connection.account(account)
         if order_id is not None:
             order = cast(
                 "Order",
-                document_of(await self._connection.read(f"/v1/orders/{number_text(order_id)}", read, account=account)),
+                document_of(await self._connection.read(f"/v1/orders/{number_text(order_id)}", read, account=name)),
             )
             if given(client_order_id=client_order_id).items() - order.items():
                 detail = f"order {order_id} has the client order id {order['client_order_id']}, not {client_order_id}"
                 raise ProblemError(404, "unknown_order", detail)
             return order
         if client_order_id is None or (
-            account is None and (account := await self._connection.own.name(self._connection.get)) is None
+            name is None and (name := await self._connection.own.name(self._connection.get)) is None
         ):
             raise ValueError("give order_id, or both account and client_order_id")
-        path = path_of_order(account, client_order_id)
+        path = path_of_order(name, client_order_id)
         return cast("Order", document_of(await self._connection.read(path, read)))
 
     async def orders(
         self,
         *,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         symbol: str | None = None,
         side: str | None = None,
         status: str | None = None,
+        sort: Literal["oldest", "newest"] | None = None,
         limit: Limit = None,
         cursor: str | None = None,
         **read: Unpack[ReadOptions],
     ) -> Table[Order]:
         """Returns orders by ascending order id: those that have not ended, or those with `status`.
 
-        `status` is "open", "filled", "canceled", "expired", "untriggered", "inactive" or "all". Of those that have
-        ended, nodes remember the last 500,000 of all accounts; `history` has older ones. The client fetches pages of
-        10,000 orders; several pages may show the state at different log indexes. `limit` and `cursor` read one page,
-        as in `fills`.
+        With `sort="newest"`, the latest order comes first. `limit` and `cursor` read one page, as in `fills`. Without
+        them, the client fetches pages of 10,000 orders, which may show the state at different log indexes.
+
+        `status` is "open", "untriggered", "inactive", "filled", "canceled", "expired", "closed" (these three) or "all".
+        Of the orders that have ended, nodes remember the last 500,000 of all accounts. The history has all, by the time
+        when they ended. It answers for "closed", newest first, and for one of its three statuses with a `sort`.
         """
         ask = partial(
             self._connection.read,
@@ -148,6 +152,7 @@ class Reads(Connected):
             symbol=symbol,
             side=side,
             status=status,
+            sort=sort,
         )
         return table_of("Order", await paging.rows(ask, read, limit, cursor, ORDERS_PER_PAGE))
 
@@ -251,7 +256,7 @@ class Reads(Connected):
     async def fills(
         self,
         *,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         symbol: str | None = None,
         order_id: int | None = None,
         from_time: TimeLike | None = None,
@@ -263,7 +268,7 @@ class Reads(Connected):
         """Returns all fills, newest first, or only a page of the latest `limit`, which is at most 10,000.
 
         If there are more, the table has a `next_cursor`. Any client continues from it: pass it as `cursor`, with the
-        same filters.
+        same filters. Other filters raise ProblemError with the code `malformed`, as any wrong cursor does.
 
         `from_time` and `to_time` limit the time. Each is a `datetime` with a time zone, a `date` (its start in UTC),
         ISO 8601 text, or nanoseconds since the epoch. With `order_id`, the oldest fill comes first.
@@ -276,7 +281,7 @@ class Reads(Connected):
     async def ledger(
         self,
         *,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         asset: str | None = None,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
@@ -296,7 +301,7 @@ class Reads(Connected):
     async def settlements(
         self,
         *,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         symbol: str | None = None,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
@@ -317,7 +322,7 @@ class Reads(Connected):
         self,
         what: Literal["fills", "orders", "trades", "transfers", "ledger", "settlements"],
         *,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         symbol: str | None = None,
         asset: str | None = None,
         from_time: TimeLike | None = None,
@@ -328,8 +333,8 @@ class Reads(Connected):
         `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if
         something may be missing.
         """
-        account = account if what == "trades" else self._connection.account(account)
-        names = given(account=account, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
+        name = None if what == "trades" and account is UNSET else self._connection.account(account)
+        names = given(account=name, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
         ask = partial(self._connection.read, f"/v1/{what}", **names, **period, sort="oldest")
         async for page in paging.pages(ask, {}):
@@ -390,8 +395,7 @@ class Reads(Connected):
 
     async def adjustments(self, **read: Unpack[ReadOptions]) -> Table[Adjustment]:
         """Returns all corrections and dividends, oldest first. Requires an admin key."""
-        # A node of 0.13.0, the last release, lists payments only on request.
-        return await self._all_pages("Adjustment", "/v1/adjustments", read, sort="oldest", payments="true")
+        return await self._all_pages("Adjustment", "/v1/adjustments", read, sort="oldest")
 
     async def dry_run(self, command: Mapping[str, object], **read: Unpack[ReadOptions]) -> DryRun:
         """Returns what each account would get from a command, and who lacks money for it. Requires an admin key.
@@ -417,6 +421,8 @@ class Reads(Connected):
         """
         documents = [{**with_text_ids(one)} for one in commands]
         for document in documents:
+            if document.get("account", "") is None:
+                as_document(document)  # It raises, unless None has a meaning in this command.
             if self._connection.own.given is not None and lacks_account(as_document(document)):
                 document["account"] = self._connection.own.given
         body, fresh = msgspec.json.encode(documents, enc_hook=plain), {"consistency": "linearizable"}
@@ -435,7 +441,7 @@ class Reads(Connected):
     async def positions(
         self,
         *,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         symbol: str | None = None,
         ruled_out: bool = False,
         **read: Unpack[ReadOptions],
@@ -446,18 +452,18 @@ class Reads(Connected):
         With `ruled_out`, it returns the final position of `account` in the ruled-out answer `symbol`, if that is known.
         """
         flag = "true" if ruled_out else None
-        account = (
+        name = (
             await self._connection.own.name(self._connection.get)
-            if ruled_out and account is None
+            if ruled_out and account is UNSET
             else self._connection.account(account)
         )
-        return await self._all_pages("Position", "/v1/positions", read, account=account, symbol=symbol, ruled_out=flag)
+        return await self._all_pages("Position", "/v1/positions", read, account=name, symbol=symbol, ruled_out=flag)
 
     async def accounts(self, **read: Unpack[ReadOptions]) -> Table[AccountSummary]:
         """Returns all accounts that the exchange knows, with their balances and positions. Requires an admin key."""
         return await self._all_pages("AccountSummary", "/v1/accounts", read)
 
-    async def usage(self, *, account: IdLike | None = None, **read: Unpack[ReadOptions]) -> Table[Usage]:
+    async def usage(self, *, account: AccountLike = UNSET, **read: Unpack[ReadOptions]) -> Table[Usage]:
         """Returns the limits of accounts and how much of them is in use. `cluster()` has the limits of the venue.
 
         With a key for all accounts, it lists the accounts that use part of a limit or have limits of their own.
@@ -465,7 +471,7 @@ class Reads(Connected):
         return await self._all_pages("Usage", "/v1/usage", read, account=self._connection.account(account))
 
     async def account_value(
-        self, account: IdLike | None = None, asset: str | None = None, **read: Unpack[ReadOptions]
+        self, account: AccountLike = UNSET, asset: str | None = None, **read: Unpack[ReadOptions]
     ) -> AccountValue:
         """Returns what the balances and positions of an account are worth at median prices, and its profit.
 
@@ -496,7 +502,7 @@ class Reads(Connected):
 
     async def account(
         self,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         *,
         symbol: str | None = None,
         ended: int | None = None,
@@ -511,7 +517,7 @@ class Reads(Connected):
         return documents_of(await self._connection.read("/v1/assets", read), "Asset")
 
     async def balances(
-        self, *, account: IdLike | None = None, asset: str | None = None, **read: Unpack[ReadOptions]
+        self, *, account: AccountLike = UNSET, asset: str | None = None, **read: Unpack[ReadOptions]
     ) -> Table[Balance]:
         """Returns what accounts have of each asset, sorted by account and asset."""
         answer = await self._connection.read(
@@ -591,7 +597,7 @@ class Reads(Connected):
             await self._connection.collector().voters(earlier, [] if trusted is None else handovers_in(trusted))
         ).format()
 
-    async def fill_receipt(self, trade_id: int, account: IdLike | None = None) -> str:
+    async def fill_receipt(self, trade_id: int, account: AccountLike = UNSET) -> str:
         """Returns the receipt of an account's fill. `raftbook.notary.receipts.check_receipt` checks it offline.
 
         `account` may be left out if the key is for only one. Raises the errors of `signed`.
@@ -599,10 +605,10 @@ class Reads(Connected):
         names = given(account=self._connection.account(account), trade_id=number_text(trade_id))
         return await self.signed("/v1/receipts/fill", names, await self.voters())
 
-    async def balance_receipt(self, account: IdLike | None = None, *, before: TimeLike | None = None) -> str:
+    async def balance_receipt(self, account: AccountLike = UNSET, *, before: TimeLike | None = None) -> str:
         """Returns the receipt of what an account had before a time. The default is now. Times are as in `fills`."""
-        account = self._connection.account(account)
-        names = {**given(account=account), **times(before=await self.log_time() if before is None else before)}
+        names = given(account=self._connection.account(account))
+        names |= times(before=await self.log_time() if before is None else before)
         # Fetch the voters only now that `before` is fixed. A list of voters fetched earlier might have been replaced
         # before that time.
         return await self.signed("/v1/receipts/balance", names, await self.voters())
@@ -623,7 +629,7 @@ class Reads(Connected):
         """
         return await self._connection.signed(path, parameters, Voters.parse(voters), asks_all=True)
 
-    async def fix_sessions(self, *, account: IdLike | None = None, **read: Unpack[ReadOptions]) -> Table[FixSession]:
+    async def fix_sessions(self, *, account: AccountLike = UNSET, **read: Unpack[ReadOptions]) -> Table[FixSession]:
         """Returns the trading and drop copy sessions with their numbers, sorted by their CompIDs."""
         return documents_of(
             await self._connection.read("/v1/fix/sessions", read, account=self._connection.account(account)),

@@ -5,23 +5,19 @@ from __future__ import annotations
 from collections.abc import (
     Mapping,
 )
-from functools import partial
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
-from raftbook.client.arguments import (
-    given,
-    texts,
-)
+from msgspec import UNSET
+
+from raftbook.basics.references import id_text
+from raftbook.client.arguments import account_field, given, texts
 from raftbook.client.connection import Connected
 from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.client.local_book import LiveBook
-from raftbook.client.own_ids import IdLike, id_text
+from raftbook.client.own_ids import AccountLike, IdLike
 from raftbook.client.plain_values import plain
 from raftbook.client.session import MAX_OUTSTANDING, Session
 from raftbook.formats.json.market import AT_ONCE_MS
-
-if TYPE_CHECKING:
-    pass
 
 
 class Streaming(Connected):
@@ -48,7 +44,7 @@ class Streaming(Connected):
 
     def own_orders(
         self,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         *,
         symbol: str | None = None,
         from_sequence: int | None = None,
@@ -58,7 +54,7 @@ class Streaming(Connected):
 
         There is one message for each log entry that concerns the account. `from_sequence` is a log index.
         """
-        subscription = {"channel": "orders", **given(account=account, symbol=symbol)}
+        subscription = {"channel": "orders", **account_field(account), **given(symbol=symbol)}
         return self._own_feed(subscription, reconnect_timeout_s, from_sequence)
 
     def _own_feed(self, subscription: Mapping[str, object], timeout_s: float, from_sequence: int | None = None) -> Feed:
@@ -66,29 +62,29 @@ class Streaming(Connected):
             self._connection.feed_streams(), subscription, from_sequence=from_sequence, reconnect_timeout_s=timeout_s
         )
         if "account" not in subscription:
-            feed._find_account = partial(self._connection.needed_account, None)  # noqa: SLF001 (not for users)
+            feed._find_account = self._connection.needed_account  # noqa: SLF001 (not for users)
         return feed
 
     def own_balances(
         self,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         *,
         interval_ms: int | None = None,
         reconnect_timeout_s: float = RECONNECT_TIMEOUT_S,
     ) -> Feed:
         """Returns the balances of an account whenever they change. Each message has all of them."""
-        subscription = {"channel": "balances", **given(account=account), **_every(interval_ms)}
+        subscription = {"channel": "balances", **account_field(account), **_every(interval_ms)}
         return self._own_feed(subscription, reconnect_timeout_s)
 
     def own_positions(
         self,
-        account: IdLike | None = None,
+        account: AccountLike = UNSET,
         *,
         interval_ms: int | None = None,
         reconnect_timeout_s: float = RECONNECT_TIMEOUT_S,
     ) -> Feed:
         """Returns the positions of an account whenever they or their values change. Each message has all of them."""
-        subscription = {"channel": "positions", **given(account=account), **_every(interval_ms)}
+        subscription = {"channel": "positions", **account_field(account), **_every(interval_ms)}
         return self._own_feed(subscription, reconnect_timeout_s)
 
     def local_book(self, symbol: str, *, level: Literal[2, 3] = 2, interval_ms: int | None = None) -> LiveBook:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Iterator
 from heapq import merge
+from itertools import takewhile
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -48,6 +50,15 @@ def found_orders(state: State, conditions: Conditions) -> Iterator[OrderState]:
     exchange, accounts = state.exchange, conditions.accounts
     names: Collection[str | None] = (None,) if accounts is None else accounts
     yield from merge(*(exchange.iterate_orders(name, *conditions[1:]) for name in names), key=attrgetter("order_id"))
+
+
+def newest_orders(state: State, conditions: Conditions, most: int) -> Iterator[OrderState]:
+    """Yields the last `most` of `found_orders`, newest first. `from_order_id` is the highest id here, unless it is 0.
+
+    It visits all older orders too.
+    """
+    orders, highest = found_orders(state, conditions._replace(from_order_id=0)), conditions.from_order_id
+    yield from reversed(deque(takewhile(lambda order: not 0 < highest < order.order_id, orders), most))
 
 
 def latest_list_id(state: State, account: str, client_list_id: str | None, symbol: str | None) -> int:

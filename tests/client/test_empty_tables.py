@@ -42,7 +42,7 @@ def test_an_empty_table_keeps_its_columns(traded, read):
 
 @pytest.mark.parametrize("what", ["fills", "orders", "trades", "transfers", "ledger", "settlements"])
 def test_an_empty_history_page_keeps_its_columns(traded, what):
-    (page,) = traded.history(what, account=None if what == "trades" else "bob")
+    (page,) = traded.history(what, **({} if what == "trades" else {"account": "bob"}))
     check_columns_without_rows(page)
 
 

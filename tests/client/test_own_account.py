@@ -8,6 +8,7 @@ from copy import deepcopy
 from pathlib import Path
 
 import pytest
+from msgspec import UNSET
 
 import raftbook
 from raftbook.client import RaftbookClient
@@ -37,7 +38,6 @@ def owner(report):
     ("named", "expected"),
     [
         ({}, "alice"),
-        ({"account": None}, "alice"),
         ({"account": "bob"}, "bob"),
         ({"Account": "bob"}, "bob"),
         ({"account": "default"}, "default"),
@@ -64,7 +64,7 @@ def test_an_empty_account_cell_in_a_data_frame_is_refused_and_holds_up_no_cancel
 
 
 def test_private_reads_default_to_the_account_of_the_client(alice):
-    for account in ("bob", None):
+    for account in ("bob", UNSET):
         alice.sell("ACME", 2, price=5, account=account, client_order_id="a")
         alice.buy("ACME", 2 if account else 1, price=5, account="carol")
     with alice.own_orders() as feed:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import threading
 from uuid import UUID
 
@@ -12,7 +13,7 @@ import pytest
 import raftbook
 from raftbook.client import Asset
 from raftbook.client.arguments import Forwarded, as_document
-from raftbook.errors import ProblemError
+from raftbook.errors import InvalidCommandError, ProblemError
 from tests.client.commands import new, numbered
 from tests.support.large_reads import read_by_children
 
@@ -31,6 +32,7 @@ def exchange():
 def test_an_integer_or_a_uuid_is_sent_as_text_in_each_call(exchange, key):
     text = str(key)
     assert exchange.deposit(key, "USDT", 5, reference=key)["events"][0]["reference"] == text
+    assert raftbook.stored_reference(key) == text
     exchange.transfer("bob", key, "USDT", 1, reference=key)
     order = exchange.buy("BTCUSDT", 1, price=10, account=key, client_order_id=key)["order"]
     assert (order["account"], order["client_order_id"]) == (text, text)
@@ -49,10 +51,46 @@ def test_an_integer_or_a_uuid_is_sent_as_text_in_each_call(exchange, key):
 def test_a_boolean_or_a_float_is_no_id(exchange, key):
     with pytest.raises(TypeError, match="account: expected text"):
         exchange.orders(account=key)
+    with pytest.raises(TypeError, match="reference: expected text"):
+        raftbook.stored_reference(key)
     order = new("a", symbol="BTCUSDT", account=key)
     for report in exchange.submit(order), *(report for _, report in exchange.pipeline(iter([order]))):
         assert report["status"] == "rejected"
     assert not exchange.orders()
+
+
+ARGUMENTS = {
+    **dict.fromkeys(["symbol", "asset", "status", "reference", "to_account", "client_order_id", "list_type"], "A"),
+    **dict.fromkeys(["quantity", "amount", "credit_limit", "trade_id", "timeout_s"], 1),
+    "orders": [],
+    "what": "fills",
+}
+WITH_ACCOUNT = [
+    name
+    for name, method in inspect.getmembers(raftbook.SyncClient, inspect.isfunction)
+    if "account" in inspect.signature(method).parameters and name not in ("__init__", "set_account_limits")
+]
+
+
+@pytest.mark.parametrize("name", WITH_ACCOUNT)
+def test_an_account_of_none_raises_in_each_call(served, name):
+    with raftbook.connect(served.first, account="alice") as client:
+        method, log_index = getattr(client, name), served.service.state.index
+        arguments = {one: ARGUMENTS[one] for one in inspect.signature(method).parameters if one in ARGUMENTS}
+        with pytest.raises(TypeError, match=r"^account: .*got None"):
+            next(iter(method(account=None, **arguments)))
+    assert served.service.state.index == log_index
+
+
+def test_an_account_of_none_raises_in_a_mapping_unless_it_means_the_venue(exchange):
+    order = new("a", symbol="BTCUSDT", account=None)
+    with exchange.session() as session:
+        for call in exchange.submit, session.send, lambda one: exchange.dry_run_many([one]):
+            with pytest.raises(InvalidCommandError, match="account: got None"):
+                call(order)
+    assert not exchange.orders()
+    assert exchange.set_account_limits(None, max_open_orders=5)["status"] == "accepted"
+    assert exchange.submit({"op": "set_account_limits", "account": None, "allowance": 5})["status"] == "accepted"
 
 
 def test_an_instance_passes_a_number_on_for_the_node_to_refuse():
@@ -78,7 +116,16 @@ def test_a_query_is_read_during_the_call_and_in_the_callers_thread(served, call)
 
 
 @pytest.mark.parametrize(
-    ("read", "filters"), [("orders", {}), ("orders", {"status": "closed"}), ("fills", {}), ("ledger", {})]
+    ("read", "filters"),
+    [
+        ("orders", {}),
+        ("orders", {"status": "closed"}),
+        ("orders", {"sort": "newest"}),
+        ("orders", {"sort": "newest", "status": "all"}),
+        ("orders", {"sort": "newest", "status": "filled"}),
+        ("fills", {}),
+        ("ledger", {}),
+    ],
 )
 def test_each_list_continues_from_the_cursor_of_a_page(exchange, read, filters):
     exchange.deposit("bob", "BTC", 5, reference="start")
@@ -97,14 +144,31 @@ def test_each_list_continues_from_the_cursor_of_a_page(exchange, read, filters):
         with pytest.raises(ProblemError) as caught:
             page(limit=2, cursor=wrong)
         assert caught.value.status == 400
+    for others in {}, {"account": "bob"}:
+        with pytest.raises(ProblemError, match="give the same filters as for the first page"):
+            getattr(exchange, read)(**others, **filters, cursor=pages[0].next_cursor)
+    assert page(cursor=pages[0].next_cursor.partition("~")[0]) == page()[2:], "a node's own cursor"
+
+
+@pytest.mark.parametrize(
+    "filters", [{}, {"account": "alice"}, {"status": "all"}, {"side": "buy", "status": "canceled"}]
+)
+def test_orders_come_oldest_first_unless_the_newest_are_asked_for(exchange, filters):
+    exchange.submit_many([new(f"a{n}", symbol="BTCUSDT", account=["alice", "7"][n % 2]) for n in range(8)])
+    for name in "a2", "a4":
+        exchange.cancel("alice", client_order_id=name)
+
+    def ids(**options):
+        return [order["order_id"] for order in exchange.orders(**filters, **options)]
+
+    assert sorted(ids()) == ids() == ids(sort="oldest") == ids(sort="newest")[::-1]
+    assert ids(sort="newest", limit=1) == ids()[-1:] != ids()[:1]
 
 
 def test_pydantic_heeds_the_configuration_of_a_document(monkeypatch):
     monkeypatch.setattr(Asset, "__pydantic_config__", pydantic.ConfigDict(extra="allow"), raising=False)
-    monkeypatch.delattr(Asset, "__twin__", raising=False)
     newer = {"asset": "USD", "decimals": 2, "newer": 1}
     assert pydantic.TypeAdapter(Asset).validate_python(newer) == newer
-    del Asset.__twin__
 
 
 async def test_the_first_page_of_the_venues_open_orders_does_not_fork_the_node(client, monkeypatch):

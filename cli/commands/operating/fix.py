@@ -97,7 +97,7 @@ def sessions(
 
     A connected session's numbers may lag, since they omit its latest heartbeats.
     """
-    found = talk(access, lambda client: client.fix_sessions(account=account, **read._asdict()))
+    found = talk(access, lambda client: client.fix_sessions(account=options.or_unset(account), **read._asdict()))
     print_result(found, output, lambda found: FittingTable("FIX sessions", SESSIONS, found))
 
 

@@ -93,7 +93,7 @@ def fills(
             client,
             account,
             client.fills(
-                account=account,
+                account=options.or_unset(account),
                 symbol=symbol,
                 order_id=order_id,
                 from_time=from_time,
@@ -131,7 +131,7 @@ def settlements(
             client,
             account,
             client.settlements(
-                account=account,
+                account=options.or_unset(account),
                 symbol=symbol,
                 from_time=from_time,
                 to_time=to_time,
@@ -281,7 +281,7 @@ async def _pages(client: Any, what: str, account: str | None, **conditions: obje
     A fee account's transfers include the fees that it collected, so that its fills and transfers add up to its balance.
     """
     is_of_fees = what == "transfers" and account is not None and account in await client.fee_accounts()
-    async for page in client.history("ledger" if is_of_fees else what, account=account, **conditions):
+    async for page in client.history("ledger" if is_of_fees else what, account=options.or_unset(account), **conditions):
         if is_of_fees:
             page[:] = _as_transfers(page)
         yield page

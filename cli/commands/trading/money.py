@@ -42,7 +42,9 @@ def balances(
     """Lists each account's balance of each asset, and how much of it is free."""
     found = talk(
         access,
-        lambda client: of_account(client, account, client.balances(account=account, asset=asset, **read._asdict())),
+        lambda client: of_account(
+            client, account, client.balances(account=options.or_unset(account), asset=asset, **read._asdict())
+        ),
     )
     table = partial(FittingTable, "balances", BALANCES)
     print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS))
@@ -61,7 +63,9 @@ def positions(
     """Lists the positions in contracts, with their value and profit at the last trade's price."""
     found = talk(
         access,
-        lambda client: of_account(client, account, client.positions(account=account, symbol=symbol, **read._asdict())),
+        lambda client: of_account(
+            client, account, client.positions(account=options.or_unset(account), symbol=symbol, **read._asdict())
+        ),
     )
     if not found and output is None and wants_table(output):
         print("No positions. This command lists only contracts.")

@@ -214,7 +214,9 @@ def orders(
     found = talk(
         access,
         lambda client: of_account(
-            client, account, client.orders(account=account, symbol=symbol, side=side, status=status, **read._asdict())
+            client,
+            account,
+            client.orders(account=options.or_unset(account), symbol=symbol, side=side, status=status, **read._asdict()),
         ),
     )
     title = f"orders: {len(found):,}" if status == "all" else f"{status} orders: {len(found):,}"

@@ -29,7 +29,7 @@ def fill(
     output: options.OutputOfNote = None,
 ) -> None:
     """Prints a signed receipt for your fill. The exit code is 3 if no majority of the voting nodes answers."""
-    print_note(collect(access, lambda client: client.fill_receipt(trade_id, account)), output)
+    print_note(collect(access, lambda client: client.fill_receipt(trade_id, options.or_unset(account))), output)
 
 
 @app.command()
@@ -44,7 +44,7 @@ def balance(
     output: options.OutputOfNote = None,
 ) -> None:
     """Prints a signed receipt for an account's holdings. The exit code is 3 if no majority of voting nodes answers."""
-    print_note(collect(access, lambda client: client.balance_receipt(account, before=at)), output)
+    print_note(collect(access, lambda client: client.balance_receipt(options.or_unset(account), before=at)), output)
 
 
 @app.command()

@@ -101,11 +101,11 @@ def watch(
 
     def subscribe(client: RaftbookClient, from_sequence: int | None) -> Feed:
         if channel == BALANCES:
-            return client.own_balances(account, interval_ms=interval_ms)
+            return client.own_balances(options.or_unset(account), interval_ms=interval_ms)
         if channel == POSITIONS:
-            return client.own_positions(account, interval_ms=interval_ms)
+            return client.own_positions(options.or_unset(account), interval_ms=interval_ms)
         if channel == ORDERS:
-            return client.own_orders(account, symbol=symbol, from_sequence=from_sequence)
+            return client.own_orders(options.or_unset(account), symbol=symbol, from_sequence=from_sequence)
         market = cast("Literal['book', 'l3', 'trades']", channel)
         return client.feed(market, cast("str", symbol), from_sequence=from_sequence, interval_ms=interval_ms)
 

@@ -8,6 +8,8 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from msgspec import UNSET
+
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError
 from raftbook.basics.line_numbers import lines_named
@@ -88,7 +90,7 @@ async def _known_lines(
         return
     accounts = {account for account, _ in lines}
     for symbol, owner in product(symbols, accounts if len(accounts) * len(symbols) <= _MOST_LOOKUPS else [""]):
-        read = partial(client.orders, account=owner or None, symbol=symbol or None, status="all", limit=_PAGE_ORDERS)
+        read = partial(client.orders, account=owner or UNSET, symbol=symbol or None, status="all", limit=_PAGE_ORDERS)
         cursor = None
         with _ignoring("forbidden"):
             while True:

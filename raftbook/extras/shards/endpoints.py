@@ -190,6 +190,8 @@ class ShardHandlers(ForwardingHandlers):
         if is_about_ended(query):
             return await self._of_shard(request, query)
         shard = self._named_shard(query)
+        if shard is None and "sort" in query:
+            malformed("sort", f"each shard has its own order ids; name a symbol, or {self._how_to_name_a_shard()}")
         first, order_id = _read_cursor(query["from_order_id"], shard)
         if first is not None:
             self._map.checked_name(first)

@@ -61,6 +61,15 @@ class TestCommands:
         assert (response.status_code, response.json()["field"]) == (400, "Idempotency-Key")
         assert market.services["south"].state.exchange.registry.last_order_id == 0
 
+    async def test_the_newest_orders_are_paged_within_one_shard(self, market):
+        async with RaftbookClient("http://localhost", transport=market.gateway) as client:
+            await client.submit_many([command("new", beta(f"b{number}")) for number in range(3)])
+            first = await client.orders(symbol="BETA", sort="newest", limit=2)
+            rest = await client.orders(symbol="BETA", sort="newest", cursor=first.next_cursor)
+            assert [order["client_order_id"] for order in [*first, *rest]] == ["b2", "b1", "b0"]
+            with pytest.raises(ProblemError, match="each shard has its own order ids"):
+                await client.orders(sort="newest")
+
     async def test_a_batch_is_split_and_answered_in_its_own_order(self, market):
         batch = [
             command("new", order("a1")),

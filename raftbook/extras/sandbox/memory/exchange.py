@@ -14,10 +14,12 @@ from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from msgspec import UNSET
+
 from raftbook.client.arguments import CommandLike, NumberLike, TimeLike, checked_commands, shortened, texts, times
 from raftbook.client.blocking import Blocking, SyncClient
 from raftbook.client.connection import connection_of
-from raftbook.client.own_ids import IdLike
+from raftbook.client.own_ids import AccountLike
 from raftbook.client.pipelining import check_window
 from raftbook.client.plain_values import plain
 from raftbook.cluster.config.cluster import Config
@@ -134,7 +136,7 @@ class MemoryExchange(SyncClient):
     def _after_view(self, wait_s: float) -> None:
         self.advance(wait_s)
 
-    def balance_receipt(self, account: IdLike | None = None, *, before: TimeLike | None = None) -> str:
+    def balance_receipt(self, account: AccountLike = UNSET, *, before: TimeLike | None = None) -> str:
         """Returns a balance receipt, signed with a fixed test key. Without `before`, the clock first advances by 1 ns.
 
         A receipt covers only what happened before its time, and the latest commands carry the clock's current time.

@@ -17,7 +17,7 @@ from raftbook.formats.json.answers import EndedOrder
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import order_text
 from raftbook.queries import State
-from raftbook.queries.order_search import Conditions, found_orders, is_first_page, search_size
+from raftbook.queries.order_search import Conditions, found_orders, is_first_page, newest_orders, search_size
 from raftbook.queries.orders import earlier_fees_of, latest_client_order_ids, remembered_order, trigger_price_of
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.api.http import problem_codes
@@ -56,7 +56,7 @@ from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import FEE_DECIMALS, LIVE_STATUSES, OrderStatus
+from raftbook.vocabulary.types import FEE_DECIMALS, LIVE_STATUSES, MAX_INTEGER, OrderStatus
 
 MAX_ORDERS_PER_ANSWER: Final = 10_000
 NEXT_HEADER: Final = "Raftbook-Next-Order-Id"
@@ -85,7 +85,9 @@ _LIMIT: Final = integer_parameter(
     maximum=MAX_ORDERS_PER_ANSWER,
     default=MAX_ORDERS_PER_ANSWER,
 )
-_SORT: Final = SORT._replace(description="Which of the ended orders come first, by the time when they ended.")
+_SORT: Final = SORT._replace(
+    description="Which orders come first: by order id, or in the history by the time when they ended."
+)
 _FROM_ORDER_ID: Final = integer_parameter("from_order_id", "The order id at which the page starts.", default=0)
 _COUNT: Final = integer_parameter(
     "count",
@@ -144,10 +146,11 @@ class OrderReadHandlers(Handlers):
         headers={NEXT_HEADER: "If there are more orders: the order id of the next page (`from_order_id`).", **HEADERS},
     )
     async def list_orders(self, request: Request, query: Query) -> HttpAnswer:
-        """Orders by rising order id. Without `status`, the answer has all orders that have not ended.
+        """Orders by rising order id, or with `sort=newest` by falling id. Without `status`, those that have not ended.
 
         The exchange remembers the last 500,000 ended orders of all accounts. The history has older ones, in the
-        order in which they ended: with the status `closed`, or if you set `sort`, `cursor` or a time.
+        order in which they ended: with the status `closed`, with `cursor` or a time, or with `sort` and a status of
+        ended orders. There, the newest come first by default.
 
         Without `account`, the answer has the orders of all accounts that the caller's key is for.
         """
@@ -159,16 +162,17 @@ class OrderReadHandlers(Handlers):
         conditions = Conditions(
             accounts, symbol, SIDES.get(query["side"]), _STATUSES[query["status"]], query["from_order_id"]
         )
-        log_index = 0
+        log_index, is_falling = 0, "sort" in query and query["sort"] == "newest"
 
         def begin() -> Iterator[bytes]:
             nonlocal log_index
             state = self._reads.state
             log_index = state.index
-            return (_listed(order, state) for order in islice(found_orders(state, conditions), limit + 1))
+            found = newest_orders(state, conditions, limit + 1) if is_falling else found_orders(state, conditions)
+            return (_listed(order, state) for order in islice(found, limit + 1))
 
-        size = search_size(self._reads.state, conditions, limit + 1)
-        if is_first_page(conditions):  # A fork would cost more than skipping the ended orders.
+        size = search_size(self._reads.state, conditions, MAX_INTEGER if is_falling else limit + 1)
+        if is_first_page(conditions) and not is_falling:  # A fork would cost more than skipping the ended orders.
             size = min(size, max(limit + 1, slices.LARGEST_COPY))
         page = await self._service.slices.values(caller_of(request.scope).name, size, begin)
         headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
@@ -211,7 +215,8 @@ class OrderReadHandlers(Handlers):
 
 def is_about_ended(query: Query) -> bool:
     """Whether a request for orders asks for ended orders, and so must be answered from the history."""
-    return query["status"] == "closed" or any(name in query for name in ("sort", "cursor", "from_time", "to_time"))
+    is_sorted = "sort" in query and {*_STATUSES[query["status"]]} <= {*_ENDED}
+    return is_sorted or query["status"] == "closed" or any(name in query for name in ("cursor", "from_time", "to_time"))
 
 
 def _unknown_order(state: State, account: str | None, name: int | str) -> ProblemError:

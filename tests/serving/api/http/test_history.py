@@ -127,8 +127,8 @@ async def test_an_expiry_may_be_iso_8601_but_not_a_date_alone(http):
     assert (problem["code"], problem["field"]) == ("malformed", "expire_time")
 
 
-async def test_sort_and_cursor_are_refused_for_open_orders(http):
-    for params in ({"sort": "newest"}, {"status": "all", "cursor": "1-1"}):
+async def test_a_time_and_a_cursor_are_refused_for_open_orders(http):
+    for params in ({"from_time": 1}, {"status": "all", "cursor": "1-1"}):
         response = await http.get("/v1/orders", params=params)
         assert (response.status_code, response.json()["field"]) == (400, "status")
 
