@@ -233,7 +233,7 @@ class CompiledHook(BuildHookInterface[Any]):
         if sys.platform == "win32":
             return "the engine is not compiled on Windows"
         if find_compiler() is None:
-            return "there is no working C compiler with the headers of Python (Debian: apt-get install gcc python3-dev)"
+            return "there is no working C compiler with the headers of Python (Debian: apt-get install gcc libc6-dev)"
         return ""
 
     def _compile(self, build_data: dict[str, Any]) -> str:

@@ -35,7 +35,7 @@ MAKER_MONEY: Final = 1_000_000
 
 START: Final = "node start --config raftbook.toml"
 INSTALL: Final = (
-    "python3 -m venv /opt/raftbook",
+    "python3.15 -m venv /opt/raftbook",
     "/opt/raftbook/bin/pip install --no-deps --require-hashes --requirement requirements.lock",
     "/opt/raftbook/bin/pip install --no-deps .",
     "ln -sf /opt/raftbook/bin/raftbook /usr/local/bin/",

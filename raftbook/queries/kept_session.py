@@ -130,8 +130,7 @@ class KeptSession:
 
 
 def _has_any(raw: bytes, marks: list[bytes]) -> bool:
-    """Whether `raw` contains one of `marks`. It avoids `in`, which in Python 3.11 creates and drops a TypeError."""
-    return any(raw.find(mark) >= 0 for mark in marks)
+    return any(mark in raw for mark in marks)
 
 
 def find_session(state: State, account: str, suffix: str | None, session_type: SessionType) -> KeptSession | None:

@@ -10,6 +10,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import sys
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 PROGRAMS: Final = {"debootstrap": "debootstrap", "systemd-nspawn": "systemd-container", "ip": "iproute2"}
 """What the host needs, and the Debian package of each."""
-PACKAGES: Final = "systemd,systemd-sysv,dbus,ca-certificates,curl,nftables,python3-venv,python3-dev,gcc,libc6-dev"
+PACKAGES: Final = "systemd,systemd-sysv,dbus,ca-certificates,curl,nftables,python3,gcc,libc6-dev"
 DEADLINE_S: Final = 180.0
 HOME: Final = "/root"
 
@@ -60,12 +61,17 @@ def _remove_group(name: str) -> None:
 
 def install_debian(root: Path) -> None:
     _call("debootstrap", "--variant=minbase", f"--include={PACKAGES}", "bookworm", root)
+    # Debian's Python is too old, so the machines get a copy of this one.
+    python = Path(sys.base_prefix).resolve()
+    assert python != Path("/usr"), "run this with a Python that has a folder of its own, such as one from uv"
+    _call("cp", "--archive", python, root / "opt" / "python")
+    (root / "usr/local/bin/python3.15").symlink_to("/opt/python/bin/python3.15")
 
 
 def download_wheels(root: Path, wheels: Path) -> None:
     """Downloads what *.lock and build.txt in `wheels` require, for the Python in `root`. Machines reach no index."""
     script = """
-        python3 -m venv /tmp/pip; cd /wheels
+        python3.15 -m venv /tmp/pip; cd /wheels
         for lock in *.lock; do /tmp/pip/bin/pip download --no-deps --requirement $lock; done
         /tmp/pip/bin/pip download --requirement build.txt
     """

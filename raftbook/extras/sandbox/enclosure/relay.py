@@ -40,8 +40,7 @@ def _tell_once(note: str) -> None:
 
 
 async def _pass_on(way: Way, tls: ssl.SSLContext, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    # Python 3.11 logs a traceback for a connection whose task is canceled at the end.
-    with contextlib.closing(writer), contextlib.suppress(asyncio.CancelledError):
+    with contextlib.closing(writer):
         if way.has_tls:
             try:
                 await writer.start_tls(tls)
