@@ -75,7 +75,7 @@ async def test_a_cached_file_is_not_sent_again(http: httpx2.AsyncClient):
     again = await http.get("/assets/main.js", headers={"If-None-Match": f'W/{first.headers["etag"]}, "other"'})
     assert (again.status_code, again.content) == (304, b"")
     assert (await http.get("/assets/main.js", headers={"If-None-Match": '"other"'})).status_code == 200
-    vendored = await http.get("/assets/vendor/lightweight-charts-5.2.1.js")
+    vendored = await http.get("/assets/vendor/lightweight-charts-5.4.0.js")
     assert "immutable" in vendored.headers["cache-control"]
 
 

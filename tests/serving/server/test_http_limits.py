@@ -141,7 +141,7 @@ async def ask_without_end(client: socket.socket) -> None:
     with contextlib.suppress(ConnectionError):
         while True:
             await loop.sock_sendall(
-                client, b"GET /assets/vendor/lightweight-charts-5.2.1.js HTTP/1.1\r\nhost: localhost\r\n\r\n" * 20
+                client, b"GET /assets/vendor/lightweight-charts-5.4.0.js HTTP/1.1\r\nhost: localhost\r\n\r\n" * 20
             )
 
 

@@ -7,11 +7,11 @@ import { byId, element, everyFrame, setText } from "../basics/dom.js";
 import { grouped, showMoment, showTime, toCoordinate } from "../basics/format.js";
 import { frameCandles } from "./framing.js";
 import { faded, palette } from "./palette.js";
-import { AreaSeries, CandlestickSeries, createChart, HistogramSeries } from "../vendor/lightweight-charts-5.2.1.js";
+import { AreaSeries, CandlestickSeries, createChart, HistogramSeries } from "../vendor/lightweight-charts-5.4.0.js";
 import { TimeAxis } from "./time_axis.js";
 import { addZoomButtons } from "./zoom.js";
 
-/** @import { AutoscaleInfo, Time, UTCTimestamp } from "../vendor/lightweight-charts-5.2.1.js" */
+/** @import { AutoscaleInfo, Time, UTCTimestamp } from "../vendor/lightweight-charts-5.4.0.js" */
 
 /** These have a button each, and the others are in a list. */
 const USUAL_INTERVALS = ["1m", "5m", "15m", "1h", "4h", "1d"];

@@ -5,9 +5,9 @@ import { clusterClock } from "../basics/cluster_clock.js";
 import { byId, setText } from "../basics/dom.js";
 import { showMoment, toCoordinate } from "../basics/format.js";
 import { palette } from "../charts/palette.js";
-import { createChart, LineSeries } from "../vendor/lightweight-charts-5.2.1.js";
+import { createChart, LineSeries } from "../vendor/lightweight-charts-5.4.0.js";
 
-/** @import { IChartApi, UTCTimestamp } from "../vendor/lightweight-charts-5.2.1.js" */
+/** @import { IChartApi, UTCTimestamp } from "../vendor/lightweight-charts-5.4.0.js" */
 /** @import { Topic } from "./board.js" */
 
 /** Before so many trades, the line has one price for each four hours. */
