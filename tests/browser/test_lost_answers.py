@@ -61,10 +61,10 @@ async def test_the_page_finds_the_outcome_of_each_kind_of_command_after_a_lost_a
     await expect(rows).to_have_count(2)
 
     await rows.last.get_by_label("Change order").click()
-    await page.get_by_label("Price of order").fill("2")
+    await page.get_by_label("Price of order").fill("0.5")
     await page.get_by_label("Price of order").press("Enter")
     await rows.first.get_by_label("Cancel order").dispatch_event("click")
-    for name, text in (("take-profit", "900"), ("price", "3"), ("quantity", "1")):
+    for name, text in (("take-profit", "900"), ("price", "0.3"), ("quantity", "1")):
         await page.fill(f"#ticket-{name}", text)
     await page.press("#ticket-quantity", "Enter")
     await expect(page.locator("#last-report b")).to_have_text(titles[2])

@@ -549,7 +549,7 @@ async def test_the_mouse_wheel_and_a_pinch_gesture_zoom_a_chart(blank: Page):
 # --- Nodes, digests, keys --------------------------------------------------------------------------------------------
 
 
-async def test_failover_picks_the_node_with_the_fewest_failures(blank: Page):
+async def test_failover_tries_the_nodes_in_turn(blank: Page):
     told = await run(
         blank,
         "nodes",
@@ -559,11 +559,11 @@ async def test_failover_picks_the_node_with_the_fewest_failures(blank: Page):
         list.learn(members);
         const path = [list.current.url];
         for (let step = 0; step < 5; step += 1) path.push(list.moveOn().id);
-        list.succeeded(list.byId("n1"));
+        list.use(list.byId("n1"));
         path.push(list.moveOn().id);
         return [path, nodes.streamUrl(list.byId("n2"))]""",
     )
-    assert told == [["http://localhost:1", "n2", "n3", "n1", "n2", "n3", "n1"], "ws://127.0.0.1:2/v1/stream"]
+    assert told == [["http://localhost:1", "n2", "n3", "n1", "n2", "n3", "n2"], "ws://127.0.0.1:2/v1/stream"]
 
 
 @pytest.mark.parametrize(

@@ -285,7 +285,7 @@ async def test_a_bet_on_no_is_sent_as_a_sell_and_prices_can_be_zero_or_negative(
     await expect(page.locator("#ticket-price")).to_have_value("0.30")
     await page.fill("#ticket-quantity", "10")
     await page.fill("#ticket-take-profit", "0.45")
-    await expect(page.locator("#submit")).to_have_text("Buy 10 No at 0.30 USD")
+    await expect(page.locator("#submit")).to_have_text("Buy 10 No at 0.30 USD, take profit 0.45")
     await expect(page.locator("#ticket-total")).to_have_text("3.06 USD")
     await page.click("#submit")
     await expect(page.locator("#last-report")).to_contain_text("Sold 10 SNOW at 0.70 USD (No at 0.30)")

@@ -25,7 +25,7 @@ import { fieldsOfLink, takeLink } from "./frame/link.js";
 import { MarketList } from "./market/markets.js";
 import { NodeList, nameOf } from "./connection/nodes.js";
 import { asNo, describe, Ticket } from "./trading/order_entry.js";
-import { OwnOrders } from "./trading/own_orders.js";
+import { OwnOrders, partText } from "./trading/own_orders.js";
 import { OwnOrdersView } from "./trading/own_orders_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
 import { ignoreRepeats } from "./basics/repeats.js";
@@ -48,6 +48,10 @@ const PAST_SHOWN = 200;
 /** Longer prices need wider columns. */
 const USUAL_PRICE_LENGTH = 10;
 const ENDED_INTERVAL_MS = 1_000;
+/** Past orders are marked with the busts among this many fills. */
+const FILLS_SEARCHED = 1_000;
+/** No feed tells of an account's own fees. So they are read this often while the ticket shows a fee. */
+const FEES_INTERVAL_MS = 2_000;
 
 const nodes = new NodeList(location.origin);
 const credentials = new Credentials(sessionStorage, localStorage);
@@ -63,6 +67,8 @@ const instruments = new Map();
 const assets = new Map();
 /** What the account pays in each instrument that has fees. @type {Map<string, V1.AccountFees>} */
 let fees = new Map();
+/** The log index at which they were read. */
+let feesReadAt = 0;
 /** @type {Instrument | null} */
 let instrument = null;
 let account = "";
@@ -172,20 +178,21 @@ async function loadInstruments() {
   if (document.some((each) => each.quote_asset !== undefined)) await loadAssets();
 }
 
-/**
- * The assets, and what the account pays.
- * @returns {Promise<void>}
- */
+/** The assets, and what the account pays. */
 async function loadAssets() {
-  const asked = account;
-  const [{ document: listed }, { document: own }] = await Promise.all([
-    api.get("/v1/assets"),
-    api.getSome(`/v1/accounts/${encodeURIComponent(asked)}`, { ended: 0 }).catch(withoutFees),
-  ]);
+  const [{ document: listed }] = await Promise.all([api.get("/v1/assets"), loadFees()]);
   for (const { asset, decimals } of listed) assets.set(asset, decimals);
   byId("tab-balances").hidden = false;
-  if (asked !== account) return loadAssets();
-  fees = new Map(own.fees.map((each) => [each.symbol, each]));
+  showFunds();
+}
+
+/** @returns {Promise<void>} */
+async function loadFees() {
+  const asked = account;
+  const { document, logIndex } = await api.getSome(`/v1/accounts/${encodeURIComponent(asked)}`, { ended: 0 }).catch(withoutFees);
+  if (asked !== account) return loadFees();
+  if (logIndex < feesReadAt) return; // A later answer came first.
+  [fees, feesReadAt] = [new Map(document.fees.map((each) => [each.symbol, each])), logIndex];
   showFunds();
 }
 
@@ -195,7 +202,7 @@ async function loadAssets() {
  */
 function withoutFees(error) {
   if (!(error instanceof Refused) || error.code !== "forbidden") throw error;
-  return { document: { fees: [] } };
+  return { document: { fees: [] }, logIndex: feesReadAt };
 }
 
 function showFunds() {
@@ -304,7 +311,12 @@ function followBook(instrument, book) {
   ladder.show(book, instrument);
   depthChart.show(book, instrument);
   const { symbol } = instrument;
-  bookFeed = stream.subscribe({ channel: "book", symbol, interval_ms: BOOK_INTERVAL_MS }, book, bookChanged, tellFailure("Order book"));
+  /** @param {BookMessage} message */
+  const changed = (message) => {
+    if (message.instrument !== undefined && message.type === "update") loadInstruments().catch(showProblem); // Its fees or limits.
+    bookChanged();
+  };
+  bookFeed = stream.subscribe({ channel: "book", symbol, interval_ms: BOOK_INTERVAL_MS }, book, changed, tellFailure("Order book"));
 }
 
 const showQuote = everyFrame(() => {
@@ -398,6 +410,7 @@ function showAccount(chosen) {
   /** @param {FeedMessage} message */
   const changed = (message) => {
     if (message.type === "snapshot") loadFills(shown, chosen); // There may have been some while nobody followed.
+    areBustsOutdated ||= message.type === "snapshot";
     const update = /** @type {OrdersMessage} */ (message);
     const adjustments = update.type === "update" ? (update.adjustments ?? []) : [];
     if (message.type === "snapshot" || adjustments.length > 0) loadLedger(shown, chosen, message.sequence);
@@ -452,7 +465,7 @@ function tellAdjustment(event) {
   else if (event.event === "money_moved") toast("wait", event.cause === "dividend" ? `Dividend on ${event.dividend_asset}` : event.cause === "payment" ? "Payment" : `${event.cause === "refund" ? "Refund" : "Correction"} in ${event.symbol}`, event.explanation ?? `${grouped(event.amount)} ${event.asset}`);
 }
 
-let [isLoadingEnded, isEndedOutdated] = [false, false];
+let [isLoadingEnded, isEndedOutdated, areBustsOutdated] = [false, false, true];
 
 /** One request runs at a time, and only while the past orders are shown. */
 async function loadEnded() {
@@ -462,11 +475,20 @@ async function loadEnded() {
   while (isEndedOutdated && !byId("ended-orders").hidden) {
     const asked = account;
     isEndedOutdated = false;
+    if (areBustsOutdated && own !== null) await loadBusts(own);
     const answer = await api.get(`/v1/orders?status=closed&account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${own?.position ?? 0}`).catch(showProblem);
     if (answer !== undefined && asked === account) ordersView.showEnded(answer.document);
     await api.pause(ENDED_INTERVAL_MS);
   }
   isLoadingEnded = false;
+}
+
+/** An order does not say that its trades were busted. The feed tells of later busts. @param {OwnOrders} shown */
+async function loadBusts(shown) {
+  areBustsOutdated = false;
+  const answer = await api.get(`/v1/fills?account=${encodeURIComponent(account)}&limit=${FILLS_SEARCHED}&at_least=${shown.position ?? 0}`).catch(showProblem);
+  if (answer === undefined) areBustsOutdated = true;
+  else shown.noteBusts(answer.document.filter((fill) => fill.corrected));
 }
 
 /** @param {string} chosen */
@@ -478,7 +500,7 @@ function followBalances(chosen) {
   positions = new Positions();
   followPositions();
   balancesView.show(chosen, balances, positions);
-  fees = new Map();
+  [fees, feesReadAt] = [new Map(), 0];
   showFunds();
   const shown = balances;
   const changed = () => {
@@ -524,6 +546,7 @@ function useAccountsOfKey(accounts) {
 function ordersChanged() {
   ordersView.render();
   if (own === null || instrument === null) return;
+  commands.ordersChanged(own);
   /** @type {Record<Side, Map<bigint, bigint>>} */
   const quantities = { buy: new Map(), sell: new Map() };
   for (const order of own.restingIn(instrument.symbol)) {
@@ -553,9 +576,12 @@ function tellFill(fill) {
 /** @param {OrderEvent} order */
 function tellEnd(order) {
   const reason = "reason" in order ? order.reason : undefined;
-  if (reason === "requested" || reason === "mass_cancel" || reason === "ioc" || reason === "fok") return;
+  const isStop = order.order_type === "stop" || order.order_type === "stop_limit";
+  if (reason === "requested" || reason === "mass_cancel" || (!isStop && (reason === "ioc" || reason === "fok"))) return;
   const verb = order.status === "expired" ? "Expired" : "Canceled";
-  toast("wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, inWords(reason));
+  // The user counts on a stop, and may be away. Its pair's fill is the one expected end.
+  const stays = isStop && reason !== "oco";
+  toast(stays ? "bad" : "wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, `${inWords(reason)}${partText(order)}`, { stays });
 }
 
 async function confirmCancelAll() {
@@ -688,4 +714,5 @@ showAccount(linkedAccount !== null && ACCOUNT.test(linkedAccount) ? linkedAccoun
 stream.start();
 clusterView.start();
 keepInstruments();
+api.every(FEES_INTERVAL_MS, () => ticket.showsFee && api.logIndex !== feesReadAt && loadFees().catch(showProblem));
 setInterval(countDown, 1_000);

@@ -51,7 +51,7 @@ type OrderEvent = Extract<ApiEvent, { leaves_quantity: string }>;
 // --- Connections ---------------------------------------------------------------------------------------------------------
 
 /** `incarnation` is the header Raftbook-Node, such as n2.18f2. Signatures name it, and it changes with a restart or a clock that goes back. */
-type ClusterNode = { id: string | null; url: string; incarnation: string | null; failures: number; isForeign?: boolean; isInstance?: boolean };
+type ClusterNode = { id: string | null; url: string; incarnation: string | null; isForeign?: boolean; isInstance?: boolean };
 type Key = { text: string; role: string; keyId: string; secret: string };
 type Command = { op: V1.Op; symbol?: string; [field: string]: unknown };
 
@@ -73,7 +73,7 @@ type StreamState = {
 
 type Subscription = { channel: string; symbol?: string; account?: string; interval_ms?: number };
 type FeedMessage = Subscription & { type: "snapshot" | "update" | "unsubscribed"; sequence: number; first_sequence?: number };
-type BookMessage = FeedMessage & Partial<Pick<V1.Book, "bids" | "asks" | "status" | "indication">> & { last_price?: string | null; settlement_price?: string };
+type BookMessage = FeedMessage & Partial<Pick<V1.Book, "bids" | "asks" | "status" | "indication">> & { last_price?: string | null; settlement_price?: string; instrument?: unknown };
 type TradesMessage = FeedMessage & ({ type: "snapshot"; trades: V1.Trade[]; broken_trades?: unknown[] } | ({ type: "update"; previous_trade_id?: number } & V1.Trade));
 type OrdersMessage = FeedMessage & ({ type: "snapshot"; orders: V1.Order[] } | { type: "update"; events: ApiEvent[]; adjustments?: ApiEvent[] });
 /** What keeps a feed's state. `apply` returns false for a message that does not follow `position`. */
@@ -116,7 +116,7 @@ type TicketUnits = Record<"price" | "stopPrice" | "quantity", bigint | null>;
 /** What is wrong, by the name of the field. */
 type Errors = Record<string, string>;
 /** With `atEntry`, the order traded on arrival, so its report has told the user. */
-type Fill = Pick<V1.Fill, "trade_id" | "timestamp" | "symbol" | "order_id" | "side" | "price" | "quantity" | "auction"> & { role: string; atEntry?: boolean; corrected?: boolean };
+type Fill = Pick<V1.Fill, "trade_id" | "timestamp" | "symbol" | "order_id" | "side" | "price" | "quantity" | "auction" | "fee" | "fee_asset"> & { role: string; atEntry?: boolean; corrected?: boolean };
 
 // --- What is shown -------------------------------------------------------------------------------------------------------
 

@@ -2,7 +2,7 @@
 
 import { amountField, ask, assetOptions, WrongInput } from "./forms.js";
 import { FEES, MAX_POSITION } from "./instrument_actions.js";
-import { amounts, button, counted, MOST_ROWS, panel, Table } from "./parts.js";
+import { amounts, button, counted, MOST_ROWS, numbers, panel, Table } from "./parts.js";
 import { known, messageOf } from "../basics/checks.js";
 import { element } from "../basics/dom.js";
 import { grouped, showMoment } from "../basics/format.js";
@@ -13,6 +13,7 @@ import { shorter } from "../trading/funds.js";
 const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts can read it", required: true, isWide: true };
 /** @type {Field} */
 const ALLOW_DEBT = { name: "allow_debt", label: "If an account lacks money", options: { "": "Refuse", yes: "Allow a debt" }, value: "", isWide: true };
+const TRADES_SHOWN = 20;
 /** No answer can have these names. */
 const [VOID, REFUND] = ["(void)", "(refund)"];
 /** @type {Field} */
@@ -114,12 +115,12 @@ export function correctResult(venue, symbol, question) {
   });
 }
 
-/** @param {Venue} venue */
-function takeBack(venue) {
+/** @param {Venue} venue @param {number} [tradeId] */
+function bust(venue, tradeId) {
   return askWithDryRun(venue, {
     title: "Bust a trade",
     text: "The effect is that of the opposite trade, and the fees go back. The orders stay as they are. This cannot be undone.",
-    fields: [{ name: "trade_id", label: "Trade id", type: "number", min: 1, required: true, isWide: true }, EXPLANATION, ALLOW_DEBT],
+    fields: [{ name: "trade_id", label: "Trade id", hint: "see Latest trades, or the account's fills", type: "number", min: 1, value: tradeId, required: true, isWide: true }, { ...EXPLANATION, autofocus: tradeId !== undefined }, ALLOW_DEBT],
     yes: "Bust",
     commands: (values) => [{ op: "correct_trade", ...values }],
     done: (values) => `Trade ${values.trade_id} was busted`,
@@ -237,14 +238,46 @@ export function adjustmentsPanel(venue) {
     empty: "Nothing was corrected, and no dividend was paid.",
   });
   table.node.classList.add("wordy");
-  const tools = [button("Bust a trade", () => takeBack(venue)), button("Correct a result", () => location.assign("#settle")), button("Make a payment", () => pay(venue)), button("Pay a dividend", () => payDividend(venue))];
+  const tools = [button("Bust a trade", () => bust(venue)), button("Correct a result", () => location.assign("#settle")), button("Make a payment", () => pay(venue)), button("Pay a dividend", () => payDividend(venue))];
   const more = element("p", { class: "note", hidden: true }, `These are the latest ${MOST_ROWS}. `, element("code", {}, "raftbook correct list"), " has all.");
   const refresh = async () => {
-    const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&payments=true&limit=${MOST_ROWS}`);
+    const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&limit=${MOST_ROWS}`);
     table.show(document);
     more.hidden = nextCursor === null;
   };
   return { node: panel("Corrections and dividends", tools, table.node, more), refresh };
+}
+
+/**
+ * The latest trades with their ids: those of the venue, or the fills of one account.
+ * @param {Venue} venue @param {string} [account]
+ */
+export function tradesPanel(venue, account) {
+  /** @type {Table<V1.Trade | V1.Fill>} */
+  const table = new Table({
+    columns: [
+      { title: "Trade id", cell: ({ trade_id: id }) => element("b", {}, String(id)) },
+      { title: "When", cell: ({ timestamp }) => showMoment(timestamp) },
+      { title: "Instrument", cell: ({ symbol }) => symbol },
+      { title: "Who", cell: whoTraded },
+      numbers("Price", "price"),
+      numbers("Quantity", "quantity"),
+      { title: "Status", cell: ({ corrected }) => (corrected ? "Busted" : "–") },
+    ],
+    key: (trade) => `trade ${trade.trade_id}${"side" in trade ? ` ${trade.side}` : ""}`,
+    actions: ({ trade_id: id, corrected }) => /** @type {Actions} */ (corrected ? {} : { Bust: () => bust(venue, id) }),
+    empty: "No trades.",
+  });
+  const read = () => (account === undefined ? venue.read(`/v1/trades?limit=${TRADES_SHOWN}`) : venue.read(`/v1/fills?account=${encodeURIComponent(account)}&limit=${MOST_ROWS}`));
+  // The history may be unavailable. The rest of the view must work then too.
+  const refresh = () => read().then((trades) => table.show(trades), (error) => table.show([], sentence(messageOf(error))));
+  return { node: panel(account === undefined ? "Latest trades" : "Latest fills", [], table.node), refresh };
+}
+
+/** @param {V1.Trade | V1.Fill} trade */
+function whoTraded(trade) {
+  if ("side" in trade) return `${trade.account} ${trade.side === "buy" ? "bought" : "sold"}`;
+  return `${trade.taker_account} ${trade.taker_side === "buy" ? "bought from" : "sold to"} ${trade.maker_account}`;
 }
 
 /** @param {V1.Adjustment} made */

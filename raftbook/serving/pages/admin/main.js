@@ -10,6 +10,7 @@ import { Venue } from "./venue.js";
 import { known, messageOf } from "../basics/checks.js";
 import { byId, element, setText } from "../basics/dom.js";
 import { keyProblem, sentence } from "../basics/reasons.js";
+import { ignoreRepeats } from "../basics/repeats.js";
 import { Api, Refused } from "../connection/api.js";
 import { NodeList, nameOf } from "../connection/nodes.js";
 import { Credentials } from "../connection/signing.js";
@@ -117,6 +118,7 @@ const openKeyDialog = startKeyDialog(credentials, KEY, () => {
   access = "unchecked";
   showView();
 });
+ignoreRepeats("#view button"); // After the first click, Resume may be where Halt was.
 startTheme(() => {});
 addEventListener("hashchange", showView);
 api.every(INTERVAL_MS, () => isLoading || refresh());

@@ -1,6 +1,6 @@
 // For each asset: what has come in, and where it is. Also corrections, dividends, and the exports for a spreadsheet.
 
-import { adjustmentsPanel } from "./adjustments.js";
+import { adjustmentsPanel, tradesPanel } from "./adjustments.js";
 import { ask } from "./forms.js";
 import { amounts, button, panel, Table } from "./parts.js";
 import { saveCsv } from "../basics/csv.js";
@@ -35,9 +35,9 @@ export function moneyView(venue) {
     button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),
     button("Add asset", () => addAsset(venue), "primary"),
   ];
-  const adjustments = adjustmentsPanel(venue);
-  const refresh = () => Promise.all([venue.read("/v1/money").then((totals) => table.show(totals)), adjustments.refresh()]);
-  return { panels: [panel("Money", tools, table.node, note), adjustments.node], refresh };
+  const [adjustments, trades] = [adjustmentsPanel(venue), tradesPanel(venue)];
+  const refresh = () => Promise.all([venue.read("/v1/money").then((totals) => table.show(totals)), adjustments.refresh(), trades.refresh()]);
+  return { panels: [panel("Money", tools, table.node, note), adjustments.node, trades.node], refresh };
 }
 
 /** @param {V1.AssetTotals} totals */

@@ -14,7 +14,7 @@ export class NodeList {
    * @param {string} origin
    */
   constructor(origin) {
-    this.#current = { id: null, url: origin, incarnation: null, failures: 0 };
+    this.#current = { id: null, url: origin, incarnation: null };
     this.#first = this.#current;
     this.#nodes = [this.#current];
   }
@@ -65,7 +65,7 @@ export class NodeList {
     this.#nodes = members.map(({ id, api_address: address }) => {
       const url = `${origin.protocol}//${address}`;
       const known = this.#nodes.find((node) => node.id === id || (node.id === null && node.url === url));
-      if (known === undefined) return { id, url, incarnation: null, failures: 0 };
+      if (known === undefined) return { id, url, incarnation: null };
       known.id = id;
       return known;
     });
@@ -77,17 +77,9 @@ export class NodeList {
     this.#current = node;
   }
 
-  /** @param {ClusterNode} node */
-  succeeded(node) {
-    node.failures = 0;
-  }
-
-  /** Goes on at the node that failed least; among equals, the next in turn. */
+  /** Goes on at the next node in turn. Earlier failures do not count: a node that was down may be back. */
   moveOn() {
-    this.#current.failures += 1;
-    const from = this.#nodes.indexOf(this.#current);
-    const inOrder = [...this.#nodes.slice(from + 1), ...this.#nodes.slice(0, from + 1)];
-    this.#current = inOrder.reduce((best, node) => (node.failures < best.failures ? node : best));
+    this.#current = this.#nodes[(this.#nodes.indexOf(this.#current) + 1) % this.#nodes.length];
     return this.#current;
   }
 }

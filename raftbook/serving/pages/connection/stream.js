@@ -217,7 +217,6 @@ export class Stream {
   #ready() {
     this.#giveUpOverdue();
     const node = this.#nodes.current;
-    this.#nodes.succeeded(node);
     this.#setState({ phase: "live", node });
     for (const feed of this.#feeds.values()) this.#ask(feed);
     for (const request of this.#requests.values()) this.#transmit(request);

@@ -3,13 +3,14 @@
 import { NotTaken } from "../connection/delivery.js";
 import { Lookup } from "../connection/lookup.js";
 import { known } from "../basics/checks.js";
-import { grouped } from "../basics/format.js";
+import { grouped, toJson } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
 import { isConfirmed } from "../frame/confirmation.js";
 import { LocalBook } from "../market/book.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
 import { priceWarning } from "./order_estimate.js";
 import { asNo, describe } from "./order_entry.js";
+import { isOpen, partText } from "./own_orders.js";
 import { inWords } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
 
@@ -23,6 +24,12 @@ export class Commands {
   #tell;
   /** The id of the order whose outcome the ticket shows. */
   #latestId = "";
+  /** The new orders whose outcome is not known yet, as JSON by their ids. @type {Map<string, string>} */
+  #unanswered = new Map();
+  /** The open orders that the ticket tells of, as they were at the log index `since`. @type {{orders: V1.Order[], since: number} | null} */
+  #followed = null;
+  /** @type {OwnOrders | null} */
+  #own = null;
 
   /**
    * `account()` is the chosen account; `tell(kind, title, text)` shows the outcome of a new order in the ticket.
@@ -33,38 +40,86 @@ export class Commands {
     this.#stream = stream;
     this.#account = account;
     this.#instrumentOf = instrumentOf;
-    this.#tell = tell;
+    /** @type {Tell} */
+    this.#tell = (...notice) => {
+      this.#followed = null;
+      tell(...notice);
+    };
   }
 
   /**
    * A new order, or with `exits` a list. Every copy of it has the same id, so the exchange executes it once.
+   * It asks first if the same order has no answer yet. Returns whether the answer says that it was accepted.
    * @param {NewOrder} command @param {Exit[]} [exits]
    */
   async enter(command, exits = []) {
+    const [account, what] = [this.#account(), this.#describe(command)];
+    const terms = toJson({ account, ...command });
+    const text = `${what}. The same order has no answer yet, and may still be executed. This would be a second one.`;
+    if ([...this.#unanswered.values()].includes(terms) && !(await isConfirmed({ title: "Send a second order?", text, yes: "Send another", no: "Back" }))) return false;
     const id = `page-${crypto.randomUUID().replaceAll("-", "").slice(0, 24)}`;
     /** @type {Command} */
     const named = exits.length === 0 ? { ...command, client_order_id: id } : listOf(command, exits, id);
-    this.#tell("wait", "Sending …", `${this.#describe(command)}.`);
+    this.#tell("wait", "Sending …", `${what}.`);
     this.#latestId = id;
-    const account = this.#account();
+    this.#unanswered.set(id, terms);
+    /** @type {V1.Order | null} */
+    let found = null;
     /** @type {Tell} */
     const tell = (...notice) => this.#latestId === id && this.#tell(...notice);
-    const answer = await this.#submit({ ...named, account }, command.symbol, this.#describe(command), tell, async (lookup) => {
-      const order = await lookup.newOrder(account, exits.length === 0 ? id : `${id}-1`);
-      if (order === null) return ["bad", "Not entered", `${this.#describe(command)}. Its time limit has passed, so you can enter it again.`];
-      const [kind, title, text] = outcomeOf({ order, events: [] }, command, known(this.#instrumentOf(command.symbol)));
+    /** @param {Lookup} lookup @returns {Promise<Notice>} */
+    const findOut = async (lookup) => {
+      found = await lookup.newOrder(account, exits.length === 0 ? id : `${id}-1`);
+      if (found === null) return ["bad", "Not entered", `${what}. Its time limit has passed, so you can enter it again.`];
+      const [kind, title, text] = outcomeOf({ order: found, events: [] }, command, known(this.#instrumentOf(command.symbol)));
       return [kind, title, `${text} It was entered${exits.length === 0 ? "" : " with its exits"}, but the answer was lost.`];
+    };
+    const answer = await this.#submit({ ...named, account }, command.symbol, what, tell, findOut, () => {
+      this.#unanswered.delete(id);
+      if (found !== null && this.#latestId === id) this.#follow([found], this.#api.newestIndex);
     });
-    if (answer === null) return;
+    if (answer === null) return false;
     const { report, node, elapsedMs, sent } = answer;
     if (report.status === "rejected") {
-      this.#tell("bad", "Rejected", `${this.#describe(command)}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
-    } else {
-      const [kind, title, text] = outcomeOf(report, command, known(this.#instrumentOf(command.symbol)));
-      const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
-      const isWarned = kind === "good" && report.warning !== undefined;
-      this.#tell(isWarned ? "wait" : kind, title, `${text}${exitsText(report)}${warningOf(report)} (${how})`);
+      this.#tell("bad", "Rejected", `${what}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
+      return false;
     }
+    const [kind, title, outcome] = outcomeOf(report, command, known(this.#instrumentOf(command.symbol)));
+    const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
+    const isWarned = kind === "good" && report.warning !== undefined;
+    this.#tell(isWarned ? "wait" : kind, title, `${outcome}${exitsText(report)}${warningOf(report)} (${how})`);
+    this.#follow(report.orders ?? (report.order ? [report.order] : []), report.log_index ?? 0);
+    return true;
+  }
+
+  /** @param {V1.Order[]} orders @param {number} since */
+  #follow(orders, since) {
+    if (orders.some(isOpen)) this.#followed = { orders, since };
+    if (this.#own !== null) this.ordersChanged(this.#own);
+  }
+
+  /**
+   * Keeps the ticket's report true while its orders trade, change and end.
+   * @param {OwnOrders} own
+   */
+  ordersChanged(own) {
+    this.#own = own;
+    if (this.#followed === null) return;
+    const { orders: before, since } = this.#followed;
+    if (before[0].account !== this.#account()) return this.#tell("plain", "", "");
+    if (own.position === null || own.position < since) return;
+    const orders = before.map((order) => own.find(order.order_id) ?? (isOpen(order) ? null : order));
+    if (!orders.every((order) => order !== null)) return this.#tell("plain", "Ended", `${this.#describe(before[0])}. See Past orders.`);
+    if (orders.every((order, index) => this.#progressOf(order) === this.#progressOf(before[index]))) return;
+    const [kind, title] = titleOf(orders[0]);
+    const why = "reason" in orders[0] && !isOpen(orders[0]) && orders[0].status !== "filled" ? ` ${inWords(String(orders[0].reason))}` : "";
+    this.#tell(kind, title, `${this.#describe(orders[0])}.${partText(orders[0])}${why}${exitsText({ orders })}`);
+    this.#followed = orders.some(isOpen) ? { orders, since } : null;
+  }
+
+  /** @param {V1.Order} order */
+  #progressOf(order) {
+    return [titleOf(order), order.filled_quantity, this.#describe(order)].join();
   }
 
   /** @param {V1.Order} order */
@@ -179,15 +234,16 @@ export class Commands {
   /**
    * The answer, or null without a definite one; then a toast and `tell` say so, and later what `findOut` has found.
    * @param {Command} command @param {string | null} symbol @param {string} what @param {Tell | null} tell
-   * @param {(lookup: Lookup) => Promise<Notice>} findOut
+   * @param {(lookup: Lookup) => Promise<Notice>} findOut @param {() => void} [settled] Is called after the last word on the command.
    */
-  async #submit(command, symbol, what, tell, findOut) {
+  async #submit(command, symbol, what, tell, findOut, settled = () => {}) {
     const [sending, lookup] = [this.#stream.submit(command), new Lookup(this.#api, symbol)];
     /** The ticket may be out of sight, or show a later order. @param {Notice} notice */
     const announce = (notice) => {
       tell?.(...notice);
       return toast(...notice, { stays: true });
     };
+    let searching = Promise.resolve({});
     try {
       return await sending;
     } catch (error) {
@@ -195,11 +251,13 @@ export class Commands {
       if (error.code === "outcome_unknown") {
         const waiting = announce(["wait", "Outcome unknown", `${what}. ${error.message} The page keeps asking, and will tell you.`]);
         const giveUp = () => announce(["bad", "Outcome unknown", `${what}. The page cannot find out. Check your open orders and fills before you try again.`]);
-        findOut(lookup).finally(() => waiting.remove()).then(announce, giveUp);
+        searching = findOut(lookup).finally(() => waiting.remove()).then(announce, giveUp);
       } else {
         (tell === null ? toast : this.#tell)("bad", "Not sent", `${what}. ${inWords(error.code, error.message)}`);
       }
       return null;
+    } finally {
+      searching.then(settled);
     }
   }
 }
@@ -212,7 +270,7 @@ function listOf(command, exits, id) {
 
 /**
  * What has become of the exits of a list. Empty for a single order.
- * @param {V1.Report} report
+ * @param {Pick<V1.Report, "orders">} report
  */
 function exitsText({ orders = [] }) {
   /** @type {Record<string, string>} */
@@ -241,6 +299,17 @@ function reasonOf(report, { account, order_id: id }) {
 }
 
 /**
+ * [kind, title] of an order that has changed after its entry.
+ * @param {V1.Order} order @returns {[NoticeKind, string]}
+ */
+function titleOf(order) {
+  if (order.status === "untriggered") return ["good", order.trailing_since === undefined ? "Waiting for the stop price" : "Trailing"];
+  if (order.status === "filled") return ["good", "Filled"];
+  if (isOpen(order)) return ["good", order.status === "inactive" ? "Waiting for its entry" : partText(order) === "" ? "In the book" : "Partly filled"];
+  return ["wait", order.status === "expired" ? "Expired" : "Canceled"];
+}
+
+/**
  * [kind, title, text] of an accepted order as it stands.
  * @param {Pick<V1.Report, "order" | "orders" | "events">} report @param {NewOrder} command @param {Instrument} instrument @returns {Notice}
  */
@@ -256,7 +325,7 @@ function outcomeOf(report, command, instrument) {
     case "open":
       return traded === null ? ["good", "In the book", asked] : ["good", "Partly filled", `${traded} The rest is in the book.`];
     case "untriggered":
-      return ["good", order.trailing_since === undefined ? "Waiting for the stop price" : "Trailing", asked];
+      return [...titleOf(order), asked];
     case "canceled":
     case "expired":
       return traded === null ? ["bad", "Nothing traded", `${asked}${why}`] : ["wait", "Partly filled", `${traded} The rest was canceled.${why}`];

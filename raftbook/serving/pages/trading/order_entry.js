@@ -4,6 +4,7 @@ import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
 import { formatUnits, grouped, unitsOf } from "../basics/format.js";
+import { isConfirmed } from "../frame/confirmation.js";
 import { shorter, showAmount } from "./funds.js";
 import { checkTicket, fieldsOf, isGiven, mayPostOnly, TIMES_IN_FORCE, typedPrice, typedQuantity } from "./order_check.js";
 import { boughtFor, estimate } from "./order_estimate.js";
@@ -15,6 +16,7 @@ import { readNumber } from "../basics/typed_numbers.js";
 
 const NUMBERS = /** @type {const} */ (["price", "stopPrice", "quantity", "displayQuantity"]);
 const OPTIONAL = /** @type {const} */ (["trailingPercent", "takeProfit", "stopLoss"]);
+const EXITS = /** @type {const} */ ([["takeProfit", "take profit"], ["stopLoss", "stop loss"]]);
 const PRICES = /** @type {const} */ (["price", "stopPrice", "takeProfit", "stopLoss"]);
 /** @type {Partial<Record<Status, string>>} */
 const CLOSED_WORDS = { halted: "Trading is halted", closed: "Market is closed", ended: "Market has ended" };
@@ -45,7 +47,8 @@ export class Ticket {
 
   /**
    * `onSubmit(command, exits)`: the fields of a command `new`, but for the account and the client order id, and its exits.
-   * @param {(command: NewOrder, exits: Exit[]) => void} onSubmit
+   * It resolves to whether the order was accepted.
+   * @param {(command: NewOrder, exits: Exit[]) => Promise<boolean>} onSubmit
    */
   constructor(onSubmit) {
     this.#onSubmit = onSubmit;
@@ -102,6 +105,11 @@ export class Ticket {
     this.#positions = positions;
     this.#costs = costs;
     this.renderMarket();
+  }
+
+  /** Whether the user has begun an order that pays a fee. */
+  get showsFee() {
+    return this.#costs !== null && this.#form.elements.quantity.value !== "";
   }
 
   /**
@@ -200,7 +208,7 @@ export class Ticket {
     if (this.#shown === null) return;
     const market = this.#market;
     this.#fillInPrice(market);
-    const { side, type, trailingPercent } = this.#read();
+    const { side } = this.#read();
     const best = (side === "buy" ? market.asks : market.bids).best;
     const quote = (/** @type {bigint | null} */ price) => (price === null ? "–" : this.#instrument.showPrice(price));
     setText(byId("ticket-bid"), `Bid ${quote(market.bids.best)}`);
@@ -208,7 +216,7 @@ export class Ticket {
     setText(byId("ticket-best-label"), this.#instrument.isQuestion ? `Best price for ${this.#goods}` : side === "buy" ? "Best ask" : "Best bid");
     setText(byId("ticket-best"), best === null ? "–" : this.#instrument.withQuote(this.#instrument.showPrice(best)));
     const { units } = this.#check();
-    const { notional, isEstimate, warning, traded = units.quantity } = estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, market);
+    const { notional, isEstimate, warning, traded = units.quantity } = this.#estimate(units, market);
     setText(byId("ticket-total-label"), isEstimate ? "Estimated total" : "Total");
     setText(byId("ticket-total"), notional === null ? "–" : `${isEstimate ? "≈ " : ""}${this.#instrument.showNotional(notional)}`);
     const about = isEstimate ? "≈ " : "";
@@ -220,7 +228,13 @@ export class Ticket {
     setText(byId("ticket-warning"), closed === null ? (lacking ?? warning ?? "") : mayCancel ? "You can still cancel your orders." : "");
     byId("submit").disabled = closed !== null;
     this.#form.toggleAttribute("data-closed", closed !== null);
-    setText(byId("submit-text"), closed ?? this.#summary());
+    setText(byId("submit-text"), closed ?? this.#summary() + this.#exitsText());
+  }
+
+  /** @param {TicketUnits} units @param {LocalBook} market */
+  #estimate(units, market) {
+    const { side, type, trailingPercent } = this.#read();
+    return estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, market);
   }
 
   /**
@@ -407,6 +421,14 @@ export class Ticket {
     return units === null ? `${verb} ${what}` : `${verb} ${what} at ${this.#instrument.withQuote(this.#instrument.showPrice(units))}`;
   }
 
+  /** The button names the exits, since a small screen may not show their fields. */
+  #exitsText() {
+    return EXITS.map(([name, words]) => {
+      const units = typedPrice(this.#form.elements[name].value, this.#instrument);
+      return units === null ? "" : `, ${words} ${this.#instrument.showPrice(units)}`;
+    }).join("");
+  }
+
   /** @param {HTMLInputElement | HTMLSelectElement} input */
   #changed(input) {
     if (input.name === "share") {
@@ -450,9 +472,9 @@ export class Ticket {
     this.#changed(input);
   }
 
-  #submit() {
+  async #submit() {
     if (this.#shown === null || byId("submit").disabled) return;
-    const { errors, command, exits } = this.#check();
+    const { errors, command, exits, units } = this.#check();
     if (command === null) {
       for (const name of Object.keys(errors)) this.#touched.add(name);
       this.render();
@@ -466,12 +488,19 @@ export class Ticket {
       delete command.quantity;
       command.spend = formatUnits(this.#spend, known(this.#costs).quote.decimals);
     }
+    const [instrument, isNo, exitsText] = [this.#instrument, this.#isNo, this.#exitsText()];
+    const { doubt } = this.#estimate(units, this.#market);
+    if (doubt && !(await isConfirmed({ title: "Send at this price?", text: `${this.#summary()}. ${doubt}`, yes: "Send anyway", no: "Back" }))) return;
     /**
      * @template {Exit} Order
      * @param {Order} order
      */
-    const inBook = (order) => (this.#isNo ? mirroredOrder(order, this.#instrument) : order);
-    this.#onSubmit(inBook(command), exits.map(inBook));
+    const inBook = (order) => (isNo ? mirroredOrder(order, instrument) : order);
+    const isAccepted = await this.#onSubmit(inBook(command), exits.map(inBook));
+    // Exits belong to one order. They stay for another try, and if the user has typed others meanwhile.
+    if (!isAccepted || instrument !== this.#instrument || exitsText !== this.#exitsText()) return;
+    for (const [name] of EXITS) this.#form.elements[name].value = "";
+    this.render();
   }
 }
 

@@ -3,14 +3,16 @@
 import { formatUnits } from "../basics/format.js";
 
 /** @typedef {TicketUnits & {side: Side, type: string, trails?: boolean}} Draft */
-/** @typedef {{notional: bigint | null, isEstimate: boolean, warning: string | null, traded?: bigint}} Estimate */
+/** @typedef {{notional: bigint | null, isEstimate: boolean, warning: string | null, traded?: bigint, doubt?: string | null}} Estimate */
 
 /** A price further than this from the market is worth a warning. */
 const FAR_PERCENT = 2n;
+/** A new order this much worse than the market is probably a typo, so the ticket asks before it sends. */
+const TYPO_PERCENT = 10n;
 
 /**
  * Estimates an order. `notional` and `warning` are null if there is nothing to tell. If a market order
- * cannot trade in full, `traded` is the quantity of the notional.
+ * cannot trade in full, `traded` is the quantity of the notional. An order with a `doubt` needs a confirmation.
  * @param {Draft} order @param {Instrument} instrument @param {LocalBook} book @returns {Estimate}
  */
 export function estimate(order, instrument, book) {
@@ -21,6 +23,7 @@ export function estimate(order, instrument, book) {
     notional: paid === null || quantity === null ? null : paid * quantity,
     isEstimate: type === "stop",
     warning: stopWarning(order, instrument, book) ?? priceWarning(order, instrument, book),
+    doubt: priceWarning(order, instrument, book, isTypo),
   };
 }
 
@@ -60,28 +63,29 @@ function estimateMarket({ side, quantity }, instrument, book) {
     last = price;
   }
   let warning = null;
+  let doubt = null;
   if (last === null || levels.best === null) warning = `No ${side === "buy" ? "sell" : "buy"} orders: nothing would trade now.`;
   else if (left > 0n) warning = `Only ${instrument.showQuantity(quantity - left)} of ${instrument.showQuantity(quantity)} can trade now.`;
-  else if (isFar(side, last, levels.best, instrument)) {
-    warning = `The last part would trade at ${instrument.showPrice(last)}, ${distance(last, levels.best, instrument)} from the best price.`;
+  if (last !== null && levels.best !== null && isFar(side, last, levels.best, instrument)) {
+    const sweep = `The last part would trade at ${instrument.showPrice(last)}, ${distance(last, levels.best, instrument)} from the best price.`;
+    warning ??= sweep;
+    if (isTypo(side, last, levels.best, instrument)) doubt = sweep;
   }
-  return { notional: notional === 0n ? null : notional, isEstimate: true, warning, traded: quantity - left };
+  return { notional: notional === 0n ? null : notional, isEstimate: true, warning, doubt, traded: quantity - left };
 }
 
 /**
  * A buy limit far above the market, or a sell limit far below it.
  * @param {Omit<Draft, "quantity">} draft @param {Instrument} instrument @param {LocalBook} book
  */
-export function priceWarning({ side, type, price, stopPrice }, instrument, book) {
-  if (price === null) return null;
-  const best = book.status === "auction" ? null : oppositeOf(side, book).best;
-  /** @type {[bigint | null, string]} */
-  let market;
-  if (type === "stop_limit") market = [stopPrice, "the stop price"];
-  else if (best !== null) market = [best, side === "buy" ? "the best ask" : "the best bid"];
-  else market = [book.lastPrice, "the last price"];
-  const [reference, name] = market;
-  if (reference === null || !isFar(side, price, reference, instrument)) return null;
+export function priceWarning({ side, type, price, stopPrice }, instrument, book, isTooFar = isFar) {
+  /** @type {[bigint | null, string][]} */
+  const [bid, ask, last, stop] = [[book.bids.best, "the best bid"], [book.asks.best, "the best ask"], [book.lastPrice, "the last price"], [stopPrice, "the stop price"]];
+  const [own, opposite] = side === "buy" ? [bid, ask] : [ask, bid];
+  // The first that exists counts. In an auction the book may be crossed, so the other side says the least.
+  const references = type === "stop_limit" ? [stop] : book.status === "auction" ? [last, own, opposite] : [opposite, last, own];
+  const [reference, name] = references.find(([each]) => each !== null) ?? [null, ""];
+  if (price === null || reference === null || !isTooFar(side, price, reference, instrument)) return null;
   return `This price is ${distance(price, reference, instrument)} ${price > reference ? "above" : "below"} ${name}, ${instrument.showPrice(reference)}.`;
 }
 
@@ -105,6 +109,12 @@ function oppositeOf(side, book) {
 function isFar(side, price, reference, instrument) {
   const worse = side === "buy" ? price - reference : reference - price;
   return worse * 100n > (instrument.isQuestion ? instrument.width : reference) * FAR_PERCENT;
+}
+
+/** @param {Side} side @param {bigint} price @param {bigint} reference @param {Instrument} instrument */
+function isTypo(side, price, reference, instrument) {
+  const worse = side === "buy" ? price - reference : reference - price;
+  return isFar(side, price, reference, instrument) && worse * 100n > reference * TYPO_PERCENT;
 }
 
 /**

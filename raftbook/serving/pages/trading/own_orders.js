@@ -1,9 +1,12 @@
 // The open orders and fills of one account, kept up to date from the channel `orders`.
 
+import { grouped } from "../basics/format.js";
+
 /** @typedef {(symbol: string, one: string, other: string, sign: bigint) => string} AddDecimals */
 
 const OPEN = new Set(["open", "untriggered", "inactive"]);
 const FILLS_KEPT = 500;
+const ENDED_KEPT = 500;
 
 export class OwnOrders {
   /** Open orders by id, each as GET /v1/orders has it. @type {Map<number, V1.Order & {enteredAt?: number}>} */
@@ -16,6 +19,10 @@ export class OwnOrders {
   position = null;
   /** Why the orders cannot be shown, or null. @type {string | null} */
   problem = null;
+  /** The quantities of busted trades, by order id and trade id. @type {Map<number, Map<number, string>>} */
+  #busts = new Map();
+  /** The orders that have ended last, by id. @type {Map<number, V1.Order>} */
+  #ended = new Map();
   #account;
   #addDecimals;
   #onFill;
@@ -60,10 +67,43 @@ export class OwnOrders {
    * @param {V1.Fill[]} fills
    */
   addPast(fills) {
-    for (const fill of fills) if (fill.corrected) this.markCorrected(fill.trade_id);
+    this.noteBusts(fills.filter((fill) => fill.corrected));
     const known = new Set(this.fills.map(nameOf));
     const past = fills.map((fill) => ({ ...fill, role: fill.liquidity, corrected: fill.corrected || this.explanations.has(fill.trade_id) })).filter((fill) => !known.has(nameOf(fill)));
     this.fills = [...this.fills, ...past].sort((one, other) => other.trade_id - one.trade_id).slice(0, FILLS_KEPT);
+  }
+
+  /** @param {Pick<V1.Fill, "order_id" | "trade_id" | "quantity">[]} fills The fills of busted trades. */
+  noteBusts(fills) {
+    for (const { order_id: orderId, trade_id: tradeId, quantity } of fills) {
+      this.#busts.set(orderId, (this.#busts.get(orderId) ?? new Map()).set(tradeId, quantity));
+      this.markCorrected(tradeId);
+    }
+  }
+
+  /**
+   * How much of an order was busted, or null. The order's own figures still count that part as filled.
+   * @param {V1.Order} order
+   */
+  bustedOf({ order_id: id, symbol }) {
+    const quantities = [...(this.#busts.get(id)?.values() ?? [])];
+    return quantities.length === 0 ? null : quantities.reduce((sum, each) => this.#addDecimals(symbol, sum, each, 1n));
+  }
+
+  /**
+   * An order that is open or has ended lately.
+   * @param {number} id @returns {V1.Order | undefined}
+   */
+  find(id) {
+    return this.orders.get(id) ?? this.#ended.get(id);
+  }
+
+  /** @param {V1.Order} order */
+  #end(order) {
+    this.orders.delete(order.order_id);
+    this.#ended.set(order.order_id, order);
+    const [oldest] = this.#ended.keys();
+    if (this.#ended.size > ENDED_KEPT) this.#ended.delete(oldest);
   }
 
   /**
@@ -83,15 +123,17 @@ export class OwnOrders {
   /** @param {ApiEvent} event */
   #applyEvent(event) {
     if (event.event === "trade") this.#applyTrade(event);
-    else if (event.event === "fill_corrected") this.markCorrected(event.trade_id, event.explanation);
-    else if ("leaves_quantity" in event) {
+    else if (event.event === "fill_corrected") {
+      this.noteBusts([event]);
+      this.markCorrected(event.trade_id, event.explanation);
+    } else if ("leaves_quantity" in event) {
       const before = this.orders.get(event.order_id);
-      if (OPEN.has(event.status)) {
+      if (isOpen(event)) {
         const enteredAt = event.event === "order_accepted" && event.status !== "inactive" ? event.log_index : before?.enteredAt;
         delete before?.trailing_since; // A change can make a stop start anew.
         this.orders.set(event.order_id, { ...before, ...event, enteredAt });
       } else {
-        this.orders.delete(event.order_id);
+        this.#end(event);
         if (event.status !== "filled" && !("duplicate" in event)) this.#onEnd(event);
       }
     }
@@ -109,18 +151,37 @@ export class OwnOrders {
       const order = this.orders.get(orderId);
       // The answer to a new order reports what it traded on arrival.
       const atEntry = order?.enteredAt !== undefined && order.enteredAt === trade.log_index;
-      const fill = { ...trade, role, side, order_id: orderId, atEntry };
+      const fill = { ...trade, role, side, order_id: orderId, atEntry, fee: trade[`${role}_fee`], fee_asset: trade[`${role}_fee_asset`] };
       this.fills.unshift(fill);
       if (this.fills.length > FILLS_KEPT) this.fills.pop();
       if (order !== undefined) {
         const filled = this.#addDecimals(trade.symbol, order.filled_quantity, trade.quantity, 1n);
         const leaves = this.#addDecimals(trade.symbol, order.leaves_quantity, trade.quantity, -1n);
-        if (/^[0.]+$/.test(leaves)) this.orders.delete(orderId);
-        else this.orders.set(orderId, { ...order, filled_quantity: filled, leaves_quantity: leaves });
+        const traded = { ...order, filled_quantity: filled, leaves_quantity: leaves };
+        if (isZero(leaves)) this.#end({ ...traded, status: "filled" });
+        else this.orders.set(orderId, traded);
       }
       this.#onFill(fill);
     }
   }
+}
+
+/** @param {Pick<V1.Order, "status">} order */
+export function isOpen({ status }) {
+  return OPEN.has(status);
+}
+
+/**
+ * A sentence on an order that has traded in part, to follow another. Empty otherwise.
+ * @param {Pick<V1.Order, "quantity" | "filled_quantity">} order
+ */
+export function partText({ quantity, filled_quantity: filled }) {
+  return isZero(filled) || filled === quantity ? "" : ` ${grouped(filled)} of ${grouped(quantity)} traded.`;
+}
+
+/** @param {string} decimal */
+function isZero(decimal) {
+  return /^[0.]+$/.test(decimal);
 }
 
 /** @param {Fill} fill */

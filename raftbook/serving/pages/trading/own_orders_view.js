@@ -4,6 +4,7 @@ import { known } from "../basics/checks.js";
 import { byId, element, everyFrame, icon, setText } from "../basics/dom.js";
 import { grouped, parseUnits, shareOf, showTime } from "../basics/format.js";
 import { inWords, timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
+import { shorter } from "./funds.js";
 
 /** @typedef {ReturnType<typeof makeRow>} Row */
 
@@ -102,9 +103,7 @@ export class OwnOrdersView {
     parts.side.className = `of-side ${order.side}-text`;
     setText(parts.type, order.display_quantity === undefined ? (TYPE_WORDS[order.order_type] ?? order.order_type) : "Iceberg");
     if (!row.editing) {
-      const stop = order.stop_price === undefined ? "" : `stop ${grouped(order.stop_price)}`;
-      const trailing = order.trailing_percent === undefined ? "" : `trailing ${order.trailing_percent}%`;
-      setText(parts.price, [order.price === undefined ? "" : grouped(order.price), stop, trailing].filter(Boolean).join(" · ") || "Market");
+      setText(parts.price, pricesOf(order));
       setText(parts.quantity, grouped(order.quantity));
     }
     setText(row.filledText, grouped(order.filled_quantity));
@@ -167,6 +166,11 @@ export class OwnOrdersView {
     return button;
   }
 
+  /** A trade names the fee's asset only if that is not the quote asset. @param {Fill} fill */
+  #feeOf({ fee, fee_asset: asset, symbol }) {
+    return fee === undefined ? "" : `${shorter(grouped(fee))} ${asset ?? this.#instrumentOf(symbol)?.quoteAsset ?? ""}`;
+  }
+
   /** @param {OwnOrders} orders */
   #renderFills({ fills, explanations }) {
     setText(byId("fill-count"), String(fills.length));
@@ -185,8 +189,10 @@ export class OwnOrdersView {
           element("td", { class: `${fill.side}-text` }, fill.side === "buy" ? "Bought" : "Sold"),
           element("td", { class: "number" }, grouped(fill.price)),
           element("td", { class: "number" }, grouped(fill.quantity)),
+          element("td", { class: "number of-fee" }, this.#feeOf(fill)),
           element("td", { class: "soft" }, fill.auction ? "Auction" : fill.role === "maker" ? "Maker" : "Taker"),
           element("td", { class: "number soft" }, String(fill.order_id)),
+          element("td", { class: "number soft of-trade" }, String(fill.trade_id)),
           element("td", { class: "number" }, this.#receiptButton(fill)),
         ),
         ...(fill.corrected ? [explanationRow(explanations.get(fill.trade_id))] : []),
@@ -208,10 +214,10 @@ export class OwnOrdersView {
           element("td", { class: "soft" }, showTime(order.ended_at)),
           element("td", {}, element("b", {}, order.symbol)),
           element("td", { class: `${order.side}-text` }, order.side === "buy" ? "Buy" : "Sell"),
-          element("td", { class: "number" }, order.price === undefined ? "Market" : grouped(order.price)),
+          element("td", { class: "number" }, pricesOf(order)),
           element("td", { class: "number" }, `${grouped(order.filled_quantity)} of ${grouped(order.quantity)}`),
           element("td", { class: "number" }, order.average_price === undefined ? "" : grouped(order.average_price)),
-          element("td", { class: "soft" }, order.reason === undefined ? "Filled" : inWords(order.reason)),
+          element("td", { class: "soft" }, endOf(order, this.#orders?.bustedOf(order) ?? null)),
         ),
       ),
     );
@@ -242,10 +248,23 @@ export class OwnOrdersView {
   }
 }
 
+/** @param {V1.Order} order */
+function pricesOf({ price, stop_price: stop, trailing_percent: trailing }) {
+  return [price && grouped(price), stop && `stop ${grouped(stop)}`, trailing && `trailing ${trailing}%`].filter(Boolean).join(" · ") || "Market";
+}
+
+/** @param {V1.EndedOrder} order @param {string | null} busted */
+function endOf({ reason, filled_quantity: filled }, busted) {
+  const why = reason === undefined ? null : inWords(reason);
+  if (busted === null) return why ?? "Filled";
+  const part = busted === filled ? "Busted" : `${grouped(busted)} busted`;
+  return why === null ? part : `${part}. ${why}`;
+}
+
 /** @param {string | undefined} explanation */
 function explanationRow(explanation) {
   const words = explanation === undefined ? ["Busted"] : ["Busted: ", element("bdi", {}, explanation)];
-  return element("tr", { class: "explanation" }, element("td", { colspan: 8 }, ...words));
+  return element("tr", { class: "explanation" }, element("td", { colspan: 10 }, ...words));
 }
 
 /**
