@@ -975,6 +975,8 @@ def as_it_stands(event):
 
 LENGTHS = {
     NewOrder: range(14, 24),
+    ReplaceOrder: (9, 10),
+    NewList: (6, 7),
     AddInstrument: (13, 19, 20, 23, 24, 25),
     AddNode: (6, 7),
     SetLimits: (9, 10),
@@ -989,7 +991,7 @@ LENGTHS = {
 
 def without_later_fields(command):
     if isinstance(command, NewList):
-        return command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
+        command = command._replace(orders=[shortened(order, (10, *range(14, 24))) for order in command.orders])
     return shortened(command, LENGTHS.get(type(command), [len(command)]))
 
 
@@ -1045,7 +1047,7 @@ def test_a_rejection_includes_the_added_fields_of_its_command_only_if_set(comman
 def test_the_reference_encoder_covers_every_command_type():
     assert list(COMMAND_TYPES) == list(COMMAND_CLASSES)
     grown = {kind: len(kind._fields) for kind in COMMAND_CLASSES if len(field_counts(kind)) > 1}
-    assert {ReplaceOrder: 9} | {kind: lengths[-1] for kind, lengths in LENGTHS.items()} == grown
+    assert {kind: lengths[-1] for kind, lengths in LENGTHS.items()} == grown
 
 
 def written(write, value):

@@ -37,6 +37,7 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     NEWEST_LEVEL,
     PERCENT_DECIMALS,
+    STOPS_LEVEL,
     AccountStatus,
     ListType,
     Number,
@@ -253,8 +254,9 @@ def _link(exchange: Exchange, orders: Iterable[Order]) -> None:
     lists: dict[int, OrderList] = {}
     for order in orders:
         if order.is_live and (list_id := number_in(order.tail, "list_id")) != NONE:
-            lists.setdefault(list_id, OrderList(order)).add(order)
+            lists.setdefault(list_id, OrderList(order, is_legacy=exchange.feature_level < STOPS_LEVEL)).add(order)
     for list_id, order_list in lists.items():
+        order_list.has_traded = any(one.filled_quantity for one in order_list.orders if one is not order_list.entry)
         order_list.hold()
         if order_list.orders[0].status == OrderStatus.INACTIVE:  # The list's entry order is filled.
             exchange.books[order_list.listing.symbol].due_lists[list_id] = order_list

@@ -28,7 +28,8 @@ Each file imports only files that are listed below it, except for two types that
     nodes.py                    which nodes belong to the cluster, and which of them should vote
     session_commands.py         commands of FIX sessions: connections, marks, and requests about orders
     list_commands.py            `new_list`: two or three orders that are accepted together, or not at all
-    order_commands.py           commands about orders: recognizes repeated ones, checks them, carries them out
+    replace_commands.py         `replace`: an order changes, and the others of its list follow
+    order_commands.py           new orders and cancels: recognizes repeated ones, checks them, carries them out
 
     sessions/invariants.py      the invariants of sessions
     sessions/rows.py            sessions in a snapshot
@@ -40,12 +41,13 @@ Each file imports only files that are listed below it, except for two types that
 
     trading/level5.py           the rules that only feature level 5 has; skip it unless you read old logs
     trading/mass_endings.py     ends many orders: mass cancels and expiry
+    trading/exit_prices.py      refuses an exit on the wrong side of its entry order
     trading/validation.py       converts a command to the instrument's integer units, or says why it is refused
     trading/auction.py          finds the price of an auction, and trades at it
     trading/triggers.py         stops and exits: they wait in a queue, and run as arriving orders
     trading/matching.py         price-time matching: the one place where an order trades with the book
     trading/self_trade.py       self-trade prevention
-    trading/endings.py          ends an order, and updates its list
+    trading/endings.py          ends or lowers an order, and updates its list
     trading/settlement.py       whether an order is paid for, and what a trade moves
     trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
 
@@ -58,7 +60,7 @@ Each file imports only files that are listed below it, except for two types that
     state/registry.py           every order that is known, by its id, and the live ones by account
     state/account_limits.py     the limits of accounts, and what each has used
     state/closed_orders.py      orders that have ended, and how long they are known
-    state/refused_orders.py     refused new orders, so that no copy of one is accepted later
+    state/refused_orders.py     refused orders and replaces, so that no copy of one is accepted later
     state/timetable.py          the next step of each instrument, and the contracts that are to be paid
     state/senders.py            the last number of each sender of stamped commands
     state/expiry.py             which orders end at which moment of log time

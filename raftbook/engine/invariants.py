@@ -19,7 +19,7 @@ from raftbook.engine.state.closed_orders import former_name
 from raftbook.engine.state.level_tree import Branch
 from raftbook.engine.state.order import Order, later_peaks
 from raftbook.engine.state.order_book import Ladder
-from raftbook.engine.state.refused_orders import content_of, first_order
+from raftbook.engine.state.refused_orders import content_of, generation_of, id_of, orders_of
 from raftbook.engine.state.terms import Tail, entered_in, number_in
 from raftbook.engine.trading.auction import indication
 from raftbook.engine.trading.level5 import level5_of
@@ -61,6 +61,7 @@ from raftbook.vocabulary.types import (
     SECOND_NS,
     SIGNING_LEVEL,
     SPENT_INVITATIONS_LEVEL,
+    STOPS_LEVEL,
     TRANSFER_LIMIT_LEVEL,
     VENUE_LEVEL,
     WORK_LEVEL,
@@ -308,19 +309,26 @@ def _check_list(members: list[Order], state: State) -> None:
             raise broken_by(order, "the orders of a list share it")
     entry = first if list_type != OCO and first.order_id == list_id else None
     is_waiting = entry is not None and entry.is_live
+    # Nothing shows which rules a list had once it has ended.
+    is_legacy = state.feature_level < STOPS_LEVEL or any(_is_legacy(order) for order in live)
     # Self-trade prevention can end the exits while the entry stays live.
     if entry is not None and (entry.status == INACTIVE or (is_waiting and len(live) not in (1, len(ids)))):
         raise broken_by(entry, "an entry is not inactive, and all its exits are live, or none")
     others = members if entry is None else members[1:]
+    may_start_for_share = not (is_legacy or is_waiting) and first.filled_quantity > 0
     for order in others:
         is_due = list_id in state.books[order.symbol].due_lists
         if order.status == INACTIVE and (list_type == OCO or is_due == is_waiting):
             raise broken_by(order, "an inactive order is an exit whose entry is live, or whose list is due")
         has_started = order.filled_quantity != 0 or order.status in (OPEN, UNTRIGGERED)
-        if has_started and entry is not None and entry.status != FILLED:
+        if has_started and entry is not None and entry.status != FILLED and not may_start_for_share:
             raise broken_by(order, "an exit has started only if its entry is filled")
     if len(others) > 1:
-        _check_pair(others[0], others[1])
+        _check_pair(others[0], others[1], is_legacy)
+
+
+def _is_legacy(order: Order) -> bool:
+    return order.order_list is not None and order.order_list.is_legacy
 
 
 def _names_of_list(order: Order) -> list[object]:
@@ -334,12 +342,14 @@ def _names_of_list(order: Order) -> list[object]:
     ]
 
 
-def _check_pair(order: Order, other: Order) -> None:
+def _check_pair(order: Order, other: Order, is_legacy: bool) -> None:
     for one, partner in ((order, other), (other, order)):
-        if one.filled_quantity != 0 and (partner.filled_quantity != 0 or partner.is_live):
+        if is_legacy and one.filled_quantity != 0 and (partner.filled_quantity != 0 or partner.is_live):
             raise broken_by(one, "if one order of a pair has traded, the other has ended without a trade")
+        if one.filled_quantity != 0 and partner.is_live and (row_of(one.order_type).is_stop or one.status == FILLED):
+            raise broken_by(one, "if a pair's stop has traded, or its limit order is filled, the other has ended")
     if order.is_live and other.is_live:
-        if (other.side, other.quantity) != (order.side, order.quantity):
+        if (other.side, other.leaves_quantity) != (order.side, order.leaves_quantity):
             raise broken_by(order, "the orders of a pair have the same side and quantity")
         if not any(row_of(one.order_type).is_stop and one.status != OPEN for one in (order, other)):
             raise broken_by(order, "one order of a pair is a stop that waits")
@@ -473,7 +483,7 @@ def _check_refused_orders(state: State) -> None:
         if known is not None:
             generation = number_in(known.tail, "generation") if isinstance(known, Order) else _generation(known)
             require(
-                all((first_order(content).generation or NONE) > generation for content in under_id),
+                all(generation_of(content) > generation for content in under_id),
                 f"account {name}: a client order id is an order's or has refusals, not both",
             )
     remembered = 0
@@ -493,7 +503,7 @@ def _check_refusals(state: State, account_name: str, account: dict[int, RefusedO
     previous_number = 0
     for number, refused in account.items():
         content = refused.content
-        client_order_id = first_order(content).client_order_id
+        client_order_id = id_of(content)[1].decode()
         name = f"refused order {account_name} {client_order_id}"
         require(
             number == refused.number and previous_number < number <= refused_orders.last_number,
@@ -509,8 +519,7 @@ def _check_refusals(state: State, account_name: str, account: dict[int, RefusedO
         may_stay = refused.not_after >= state.writer.time or state.feature_level >= WORK_LEVEL
         require(may_stay, f"{name}: forgotten when its time has passed")
         require(refused_orders.by_expiry.get((refused.not_after, number)) is refused, f"{name}: listed by its expiry")
-        orders = content.orders if isinstance(content, NewList) else (content,)
-        has_generation = any(order.generation is not None for order in orders)
+        has_generation = any(order.generation is not None for order in orders_of(content))
         require(
             refused.reason is not Reason.SUBMISSION_EXPIRED
             and (has_generation or refused.reason is not Reason.DUPLICATE_CLIENT_ORDER_ID),

@@ -24,6 +24,7 @@ from raftbook.engine.order_commands import (
 )
 from raftbook.engine.state.order import Order, OrderList, later_peaks
 from raftbook.engine.state.terms import Terms, tail_with
+from raftbook.engine.trading.exit_prices import Prices, reference_price, refusal_of_exit
 from raftbook.engine.trading.settlement import (
     at_market,
     beyond_position,
@@ -37,7 +38,7 @@ from raftbook.engine.trading.validation import repeats
 from raftbook.vocabulary.codes import BUY, INACTIVE, LIST_REJECTED, NONE, ORDER_ACCEPTED, SELL
 from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.event_bytes import write_array_head
-from raftbook.vocabulary.types import ListType, OrderType, Reason, TimeInForce, row_of
+from raftbook.vocabulary.types import STOPS_LEVEL, ListType, OrderType, Reason, TimeInForce, row_of
 
 if TYPE_CHECKING:
     from raftbook.engine.instrument.listing import Settlement
@@ -86,6 +87,7 @@ def requests_of(state: State, command: NewList) -> list[EngineRequest]:
     for place, request in enumerate(requests):
         request.place = place
         request.is_exit = place > 0 and command.list_type != ListType.OCO
+        request.is_legacy = bool(command.legacy_rules) or state.feature_level < STOPS_LEVEL
         request.not_after = NONE if command.not_after is None else command.not_after
     return requests
 
@@ -131,7 +133,7 @@ def _repeated_list(
         state.writer.refused(LIST_REJECTED, state.request, reason, detail, requests[0].book, orders[0])
         return []
     for order in orders:
-        state.writer.repeated(order)
+        state.writer.repeated(ORDER_ACCEPTED, order)
     return orders
 
 
@@ -151,15 +153,22 @@ def judge_list(state: State, command: NewList, requests: list[EngineRequest]) ->
     fault = _fault_of_shape(command, is_spot=book.listing.is_spot)
     if fault is not None:
         return Refusal(Reason.INVALID_ORDER, fault)
+    first, fees = requests[0], None if settlement is None else settlement.fees_of(command.account)
     for request in requests:
         if request.is_exit:
-            request.implied_quantity = _quantity_of_exits(requests[0], book)
+            request.implied_quantity = book.listing.quantity_of_exits(first.side, first.terms.quantity, fees)
+            request.reference_price = NONE if request.is_legacy else reference_price(first.terms, book)
         terms = judge_order(state, request)
         if not isinstance(terms, Terms):
             return _of_order(request, terms)
     if command.list_type != ListType.OTO and requests[-2].terms.quantity != requests[-1].terms.quantity:
         return Refusal(Reason.INVALID_ORDER, _UNEQUAL_PAIR)
     refusal = None
+    for request in requests:
+        if request.is_exit and not request.is_legacy:
+            refusal = refusal_of_exit(_prices(request), _prices(first), book)
+            if refusal is not None:
+                return _of_order(request, refusal)
     if settlement is not None:
         legs = [_leg(request, settlement) for request in requests]
         entry = legs.pop(0) if requests[1].is_exit else None
@@ -220,12 +229,9 @@ def _leg(request: EngineRequest, settlement: Settlement) -> Leg:
     return Leg(request.side, request.terms.price, request.terms.quantity, settlement.fees_of(request.account))
 
 
-def _quantity_of_exits(entry: EngineRequest, book: OrderBook) -> int:
-    settlement = book.listing.settlement
-    if settlement is None:
-        return entry.terms.quantity
-    lot: int = book.listing.lot_size
-    return settlement.sure_quantity(_leg(entry, settlement)) // lot * lot
+def _prices(request: EngineRequest) -> Prices:
+    waits = row_of(request.order_type).is_stop
+    return Prices(request.side, request.order_type, request.tail, request.terms, waits=waits)
 
 
 def _lack_of_funds(
@@ -263,7 +269,7 @@ def _accept(state: State, command: NewList, requests: list[EngineRequest]) -> li
             book.inactive[order.order_id] = order
         writer.order_event(ORDER_ACCEPTED, book, order, None, NONE)
         orders.append(order)
-    order_list = OrderList(orders[0])
+    order_list = OrderList(orders[0], is_legacy=requests[0].is_legacy)
     for order in orders:
         order_list.add(order)
     order_list.hold()

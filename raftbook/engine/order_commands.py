@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Handles the commands about orders: detects repeats, validates, and executes.
+"""Handles new orders and cancels: detects repeats, validates, and executes. replace_commands.py has the replace.
 
 A command is checked in this order, and the first failed check gives the reason:
 
@@ -24,26 +24,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal
-from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.state.order import Order, later_peaks
-from raftbook.engine.state.refused_orders import content_of
+from raftbook.engine.state.refused_orders import content_of, id_of
 from raftbook.engine.state.terms import Terms, number_in
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import cancel_groups
 from raftbook.engine.trading.matching import arrive
-from raftbook.engine.trading.settlement import (
-    beyond_position,
-    refusal_in_contract,
-    refusal_of_list,
-    refusal_of_new_price,
-)
-from raftbook.engine.trading.triggers import await_trigger, run_due_orders, start
+from raftbook.engine.trading.triggers import await_trigger, run_due_orders
 from raftbook.engine.trading.validation import (
     could_wait,
     has,
     judge_new_order,
-    judge_replace,
-    refusal_of_change,
     repeats,
 )
 from raftbook.vocabulary.codes import (
@@ -54,18 +45,14 @@ from raftbook.vocabulary.codes import (
     CLOSED,
     ENDED,
     FOK,
-    INACTIVE,
     MARKET,
     NONE,
     OPEN,
     ORDER_ACCEPTED,
     ORDER_REJECTED,
-    ORDER_REPLACED,
-    REPLACE_REJECTED,
-    SELL,
     TRADING,
 )
-from raftbook.vocabulary.commands import NewList, NewOrder
+from raftbook.vocabulary.commands import NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.event_bytes import after_fields, field_at, text_at
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason, row_of
@@ -73,8 +60,8 @@ from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Reason, row_of
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order import OrderList
     from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.state.refused_orders import Refusable, RefusedOrder
     from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import CancelAll
@@ -204,7 +191,7 @@ def register(state: State, request: EngineRequest, book: OrderBook, terms: Terms
 
 def _refused_by_status(request: EngineRequest, book: OrderBook) -> Reason | None:
     if book.phase != AUCTION:
-        return _reason_for(book.phase)
+        return reason_for(book.phase)
     row = row_of(request.order_type)
     if row.is_stop or request.is_exit:
         return None  # An auction accepts stops and exits, since they might become active only after it ends.
@@ -217,16 +204,28 @@ def _refused_by_status(request: EngineRequest, book: OrderBook) -> Reason | None
 
 def _repeated_order(state: State, request: EngineRequest, known: Order) -> Order:
     if repeats(request, known) and number_in(known.tail, "list_id") == NONE:
-        state.writer.repeated(known)
+        state.writer.repeated(ORDER_ACCEPTED, known)
     else:
         state.writer.refused(ORDER_REJECTED, request, _ID_IN_USE.reason, _ID_IN_USE.detail, request.book, known)
     return known
 
 
-def _content(state: State) -> NewOrder | NewList:
+def _content(state: State) -> Refusable:
     command = state.request.command()
-    assert isinstance(command, (NewOrder, NewList)), "only new orders and lists are remembered"
+    assert isinstance(command, (NewOrder, NewList, ReplaceOrder)), "no other commands are remembered"
     return content_of(command)
+
+
+def earlier_refusal(state: State, not_after: i64) -> RefusedOrder | None:
+    """Returns the refusal of which the current command is a copy, and remembers it until `not_after`. Or None."""
+    content = _content(state)
+    refused = state.refused_orders.by_id.get(id_of(content), {}).get(content)
+    if refused is not None and refused.not_after < state.writer.time:  # The refusal has expired, but is still stored.
+        state.refused_orders.forget(refused)
+        return None
+    if refused is not None:
+        state.refused_orders.prolong(refused, not_after)
+    return refused
 
 
 def is_refused_again(state: State, kind: int, first: EngineRequest) -> bool:
@@ -234,28 +233,29 @@ def is_refused_again(state: State, kind: int, first: EngineRequest) -> bool:
 
     Here and in `refuse`, `first` is the order itself, or a list's first order with the list's `not_after`.
     """
-    under_id = state.refused_orders.under_id(first.account, first.client_order_id)
-    refused = None if under_id is None else under_id.get(_content(state))
-    if refused is not None and refused.not_after < state.writer.time:  # The refusal has expired, but is still stored.
-        state.refused_orders.forget(refused)
+    if state.refused_orders.under_id(first.account, first.client_order_id) is None:
         return False
+    refused = earlier_refusal(state, first.not_after)
     if refused is not None:
-        state.refused_orders.prolong(refused, first.not_after)
-        state.writer.refused_again(kind, state.request, refused.reason, refused.detail, book=first.book)
+        state.writer.refused_again(kind, state.request, refused.reason, refused.detail, first.book)
     return refused is not None
 
 
 def refuse(state: State, kind: int, refusal: Refusal, first: EngineRequest, known: Order | None) -> None:
     """Refuse a new order or list, and remember the refusal so that no copy is accepted later."""
-    reason, detail = refusal
+    state.writer.refused(kind, state.request, refusal.reason, refusal.detail, first.book, known)
+    remember(state, refusal, first.not_after)
+
+
+def remember(state: State, refusal: Refusal, not_after: i64) -> None:
+    """Remember the refusal of the current command until `not_after`."""
     closed = state.registry.closed
-    state.writer.refused(kind, state.request, reason, detail, first.book, known)
-    if first.not_after != NONE and reason is not _SUBMISSION_EXPIRED:
+    if not_after != NONE and refusal.reason is not _SUBMISSION_EXPIRED:
         state.refused_orders.remember(
             _content(state),
-            reason,
-            detail,
-            not_after=first.not_after,
+            refusal.reason,
+            refusal.detail,
+            not_after=not_after,
             limit_per_account=closed.kept,
             limit=closed.most if closed.is_shared else MAX_INTEGER,
         )
@@ -287,7 +287,7 @@ def cancel_all(state: State, command: CancelAll) -> None:
         state.refuse(Reason.UNKNOWN_SYMBOL)
         return
     if named is not None and (named.refuses_cancels or named.phase == ENDED):
-        state.refuse(_reason_for(named.phase), None, named)
+        state.refuse(reason_for(named.phase), None, named)
         return
     chosen = [
         group
@@ -297,150 +297,31 @@ def cancel_all(state: State, command: CancelAll) -> None:
     state.writer.mass_canceled(command, cancel_groups(state, chosen, Reason.MASS_CANCEL))
 
 
-def replace_order(state: State, request: EngineRequest) -> Order | bytes | None:
-    """Replaces an order. Only a lower quantity keeps its place in the queue; any other change is a new arrival.
-
-    `quantity` includes the filled quantity (CME's in-flight mitigation). So an order cannot trade more than
-    its owner last asked for, whatever traded while the replace was under way.
-    """
-    known = request.known_order
-    if request.is_late(state.writer.time):
-        return refuse_change(state, REPLACE_REJECTED, _SUBMISSION_EXPIRED, known)
-    if state.accounts and state.is_blocked(request.account):
-        return refuse_change(state, REPLACE_REJECTED, Reason.ACCOUNT_BLOCKED, known)
-    if not isinstance(known, Order):
-        return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known)
-    registry, writer = state.registry, state.writer
-    if registry.level5 is not None and registry.level5.is_ending(known):
-        return refuse_change(state, REPLACE_REJECTED, _UNKNOWN_ORDER, known, "the order has expired or was canceled")
-    book = state.live_books[known.symbol]
-    if book.phase not in (TRADING, AUCTION):
-        return refuse_change(state, REPLACE_REJECTED, _reason_for(book.phase), known)
-    terms = judge_replace(request, known, book, state.writer.time)
-    if not isinstance(terms, Terms):
-        return refuse_change(state, REPLACE_REJECTED, terms.reason, known, terms.detail)
-    if terms.quantity <= known.filled_quantity:
-        end_order(known, CANCELED, Reason.REPLACED_TO_ZERO, book, registry, writer)
-    elif known.order_list is not None:
-        _replace_in_list(state, known, known.order_list, book, terms)
-    elif terms.display_quantity != NONE and (refusal := _lack_of_allowance(state, [(known, terms)])) is not None:
-        refuse_change(state, REPLACE_REJECTED, refusal.reason, known, refusal.detail)
-    elif _change(state, known, book, terms):
-        if known.status == OPEN:
-            arrive(known, book, registry, writer)
-        else:
-            await_trigger(known, book)
-        run_due_orders(book, registry, writer)
-    return known
-
-
-def _replace_in_list(state: State, order: Order, order_list: OrderList, book: OrderBook, terms: Terms) -> None:
-    """Replaces an order of a list. A new quantity for one order of a pair applies to both."""
-    changes = [(order, terms)]
-    refusal = None
-    partner = order_list.partner(order)
-    if partner is not None and terms.quantity != order.quantity:
-        of_partner = partner.terms()
-        of_partner.quantity = terms.quantity
-        changes.append((partner, of_partner))
-        refusal = refusal_of_change(partner, of_partner, book, names_peak=False)
-        if refusal is not None:
-            name = partner.client_order_id.decode()
-            refusal = Refusal(refusal.reason, f"the other order of its pair ({name}): {refusal.detail}")
-    refusal = refusal or _lack_of_funds(order_list, changes) or _lack_of_allowance(state, changes)
-    if refusal is not None:
-        refuse_change(state, REPLACE_REJECTED, refusal.reason, order, refusal.detail)
-        return
-    moved: list[Order] = []
-    for changed, new_terms in changes:
-        if _change(state, changed, book, new_terms):
-            moved.append(changed)
-    order_list.hold()
-    start(moved, book, state.registry, state.writer)
-    run_due_orders(book, state.registry, state.writer)
-
-
-def _lack_of_funds(order_list: OrderList, changes: list[tuple[Order, Terms]]) -> Refusal | None:
-    """Returns a refusal if the changed list would exceed the account's funds or its position limit."""
-    settlement, account = order_list.listing.settlement, order_list.account
-    if settlement is None:
-        return None
-    fees = settlement.fees_of(account.name)
-    legs: dict[int, Leg] = {}
-    for order, terms in changes:
-        legs[order.order_id] = Leg(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
-    entry, others = order_list.legs(legs)
-    exposure = settlement.exposure(entry, others)
-    if settlement.contract is not None:
-        refusal = refusal_in_contract(settlement, account, order_list.exposure, exposure, "list")
-    else:
-        refusal = refusal_of_list(settlement, account, SELL, order_list.needed(SELL, legs), order_list.held_base)
-        refusal = refusal or refusal_of_list(
-            settlement, account, BUY, order_list.needed(BUY, legs), order_list.held_quote
-        )
-    refusal = refusal or refusal_of_new_price(settlement, changes[0][0], changes[0][1].price)
-    return refusal or beyond_position(order_list.listing, account, order_list.exposure, exposure)
-
-
-def _lack_of_allowance(state: State, changes: list[tuple[Order, Terms]]) -> Refusal | None:
-    """Returns a refusal if the replaced icebergs would need more refreshes than the account's allowance covers.
-
-    A replace that makes no iceberg larger and no displayed quantity smaller always passes.
-    """
-    grows = False
-    more: int = 0
-    for order, terms in changes:
-        peaks = later_peaks(terms.quantity, terms.display_quantity)
-        more += peaks - later_peaks(order.quantity, order.display_quantity)
-        keeps_peak = NONE < order.display_quantity <= terms.display_quantity
-        grows = grows or (peaks > 0 and (terms.quantity > order.quantity or not keeps_peak))
-    account = changes[0][0].account
-    return state.registry.limits.refusal_of_peaks(account.name, account, more, state.writer.time) if grows else None
-
-
-def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
-    """Give the order its new terms. Returns whether it has lost its place in the queue."""
-    order.keep_entered_terms()
-    settlement = book.listing.settlement
-    order.fees = None if settlement is None else settlement.fees_of(order.account.name)
-    lower_by = order.quantity - terms.quantity
-    moves = order.status != INACTIVE and (lower_by < 0 or not terms.differs_in_quantity_alone(order.terms()))
-    if moves:
-        book.withdraw(order)
-        if order.is_trailing and order.status != OPEN:
-            order.set_trailing_since(None)
-    elif order.level is not None:
-        order.level.reduce(order, lower_by)
-    if terms.expire_time != order.expire_time:
-        state.registry.expiries.move(order, terms.expire_time)
-    order.price = terms.price
-    order.stop_price = terms.stop_price
-    order.leaves_quantity = terms.quantity - order.filled_quantity
-    order.resize(terms.quantity, terms.display_quantity)
-    state.writer.order_event(ORDER_REPLACED, book, order, None, NONE)
-    return moves
-
-
 def refuse_change(
     state: State, kind: int, reason: Reason, known: Order | bytes | None, detail: str | None = None
 ) -> Order | bytes | None:
     """Refuses a cancel or replace. Returns `known`, the order that the command names, unchanged."""
-    book = None
-    if isinstance(known, Order):
-        book = state.live_books[known.symbol]
-    elif known is not None:
-        at = field_at(known, _SYMBOL_AT)
-        book = state.catalog.book(text_at(known, at).decode())
-        if reason is _UNKNOWN_ORDER:
-            at = after_fields(known, at, 1) + _PRICE_AT - _SIDE_AT  # The enum fields in between take one byte each.
-            detail = _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]
-    elif reason is _UNKNOWN_ORDER and detail is None:
-        detail = "this account has no such order"
-    state.writer.refused(kind, state.request, reason, detail, book, known)
+    if reason is _UNKNOWN_ORDER and detail is None:
+        detail = why_unknown(known)
+    state.writer.refused(kind, state.request, reason, detail, book_of(state, known), known)
     return known
 
 
-def _reason_for(phase: i64) -> Reason:
+def book_of(state: State, known: Order | bytes | None) -> OrderBook | None:
+    if isinstance(known, Order):
+        return state.live_books[known.symbol]
+    return None if known is None else state.catalog.book(text_at(known, field_at(known, _SYMBOL_AT)).decode())
+
+
+def why_unknown(known: Order | bytes | None) -> str:
+    """The detail of `unknown_order` for a closed order, or for none."""
+    if not isinstance(known, bytes):
+        return "this account has no such order"
+    at = field_at(known, _SIDE_AT) + _PRICE_AT - _SIDE_AT  # The enum fields in between take one byte each.
+    return _ENDED_ALREADY[known[after_fields(known, at, _STATUS_AT - _PRICE_AT)]]
+
+
+def reason_for(phase: i64) -> Reason:
     if phase == ENDED:
         return Reason.INSTRUMENT_ENDED
     return Reason.INSTRUMENT_CLOSED if phase == CLOSED else Reason.INSTRUMENT_HALTED

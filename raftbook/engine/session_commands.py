@@ -16,8 +16,8 @@ from raftbook.engine.order_commands import (
     new_order,
     order_of_same_generation,
     refuse_change,
-    replace_order,
 )
+from raftbook.engine.replace_commands import replace_order
 from raftbook.engine.sessions.table import forget_time
 from raftbook.engine.state.order import Order
 from raftbook.engine.trading.mass_endings import cancel_groups

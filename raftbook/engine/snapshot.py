@@ -26,7 +26,7 @@ from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
 from raftbook.engine.state.closed_orders import closed_of_row, row_of_closed
 from raftbook.engine.state.order import Order, OrderList, order_of
-from raftbook.engine.state.refused_orders import first_order
+from raftbook.engine.state.refused_orders import id_of
 from raftbook.engine.state.senders import SenderRow
 from raftbook.engine.state.terms import OrderRequest, number_in, terms_of
 from raftbook.engine.trading.level5 import level5_of
@@ -35,7 +35,8 @@ from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.codes import AUCTION, BUY, INACTIVE, NONE, OPEN, SELL, UNTRIGGERED, or_none
-from raftbook.vocabulary.commands import NewList
+from raftbook.vocabulary.command_bytes import encode_command
+from raftbook.vocabulary.commands import NewList, ReplaceOrder
 from raftbook.vocabulary.event_bytes import decode_plain
 from raftbook.vocabulary.events import Indication, OrderState, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
@@ -67,6 +68,7 @@ from raftbook.vocabulary.snapshot_rows import (
     PositionRow,
     RefusedListRow,
     RefusedOrderRow,
+    RefusedReplaceRow,
     ScheduleRow,
     VenueRow,
     WordingRow,
@@ -81,13 +83,14 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_KEYS,
     NEWEST_LEVEL,
+    RETRIES_LEVEL,
     Number,
     row_of,
 )
 from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raftbook.engine.sessions.table import Sessions
     from raftbook.engine.state.order_book import OrderBook
@@ -152,6 +155,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         [[trade_id, *previous] for trade_id, previous in state.adjustments.previous_trades.items()] or None,
         plain([*state.catalog.wordings.values()], level) or None,
         [[sender, row.last, row.until] for sender, row in sorted(state.senders.rows.items())] or None,
+        [[*closed.table.since.values()], [*closed.table.accounts()]] if closed.table.since else None,
     ]
     return write_row(ExchangeRow, values, level)
 
@@ -192,9 +196,18 @@ def _book_to_list(state: State, book: OrderBook, known_net_quantity: int, rank: 
         book.has_broken_trades or None,
         book.new_stops is not None or None,
     ]
-    if venue is None and not any(later) and not any(for_corrections):
+    lists = _lists_of(book, stops) or None
+    if venue is None and lists is None and not any(later) and not any(for_corrections):
         later = [None, None, None]
-    return write_row(BookRow, [*values, *later, venue, *for_corrections], level)
+    return write_row(BookRow, [*values, *later, venue, *for_corrections, lists], level)
+
+
+def _lists_of(book: OrderBook, stops: list[Order]) -> list[PlainValue]:
+    """Returns BookRow.lists. O(live orders)."""
+    resting: list[Iterable[Order]] = [book.bids.unpriced, book.bids.orders(), book.asks.unpriced, book.asks.orders()]
+    lists = [order.order_list for order in chain(stops, book.inactive.values(), *resting)]
+    has_traded = {one.list_id: one.has_traded for one in lists if one is not None and not one.is_legacy}
+    return [[list_id, traded] for list_id, traded in sorted(has_traded.items())]
 
 
 def _unfinished_of(state: State, book: OrderBook) -> PlainValue:
@@ -227,8 +240,10 @@ def _venue_of(state: State, book: OrderBook, rank: int | None, unfinished: Plain
 
 def _refused_order_to_list(refused: RefusedOrder, level: int) -> PlainValue:
     content = refused.content
-    row: RefusedListRow | RefusedOrderRow
-    if isinstance(content, NewList):
+    row: RefusedListRow | RefusedOrderRow | RefusedReplaceRow
+    if isinstance(content, ReplaceOrder):
+        row = RefusedReplaceRow(encode_command(content), refused.detail, refused.reason, refused.not_after)
+    elif isinstance(content, NewList):
         orders = [ListedRow(*order) for order in content.orders]
         names = content.client_list_id, content.list_type
         row = RefusedListRow(orders, *names, refused.detail, refused.reason, refused.not_after)
@@ -346,11 +361,12 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     known: _ByOrderId[Order | bytes] = _ByOrderId()
     for account_name, rows in row.closed_orders:
         _restore_closed(state, account_name, _each(rows, use_up), known, trust_closed)
+    registry.closed.time = row.time
+    if row.closed_table is not None:
+        registry.closed.restore_table(*row.closed_table)
     live = _register(registry, known, waiting)
     for item in row.refused_orders:
-        is_list = isinstance(item, list | tuple) and len(item) > 0 and isinstance(item[0], list | tuple)
-        refused = read_row(RefusedListRow, item, level) if is_list else read_row(RefusedOrderRow, item, level)
-        _restore_refused_order(state, refused)
+        _restore_refused_order(state, _read_refused(item, level))
     if row.sessions is not None:
         restore_sessions(state, sessions, *row.sessions)
     _restore_groups(state, sessions, row.books, live)
@@ -635,7 +651,7 @@ def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order
     bids, asks, stops = [read_orders(rows) for rows in (row.bids, row.asks, row.stops)]
     inactive = [] if row.inactive is None else read_orders(row.inactive)
     waiting = bids + asks + stops + inactive
-    lists = _restore_lists(waiting)
+    lists = _restore_lists(waiting, dict(row.lists or []))
     for side, orders in ((book.bids, bids), (book.asks, asks)):
         for order in orders:
             let_others_run()
@@ -657,11 +673,16 @@ def _restore_waiting(book: OrderBook, read_orders: Callable[[object], list[Order
         if list_id not in lists or list_id in book.due_lists:
             raise ValueError(f"snapshot: list {list_id} has no live order, or is due twice")
         book.due_lists[list_id] = lists[list_id]
+    if row.lists is not None and (_lists_of(book, stops) or None) != [list(one) for one in row.lists]:
+        raise ValueError(f"snapshot: the lists of {book.symbol} are empty, not sorted, or not live")
     return waiting
 
 
-def _restore_lists(waiting: list[Order]) -> dict[int, OrderList]:
-    """Link the orders of each list, and restore the list's hold on funds. Returns the lists by their ids."""
+def _restore_lists(waiting: list[Order], has_traded: dict[int, bool]) -> dict[int, OrderList]:
+    """Link the orders of each list, and restore the list's hold on funds. Returns the lists by their ids.
+
+    `has_traded` has the lists that are not legacy ones.
+    """
     members: _ByOrderId[Order] = _ByOrderId()
     for order in waiting:
         if number_in(order.tail, "list_id") != NONE:
@@ -671,7 +692,8 @@ def _restore_lists(waiting: list[Order]) -> dict[int, OrderList]:
         let_others_run()
         list_id = number_in(order.tail, "list_id")
         if list_id not in lists:
-            lists[list_id] = OrderList(order)
+            lists[list_id] = OrderList(order, is_legacy=list_id not in has_traded)
+            lists[list_id].has_traded = has_traded.get(list_id, False)
         lists[list_id].add(order)
     for list_id, order_list in lists.items():
         let_others_run()
@@ -770,9 +792,18 @@ def _restore_groups(state: State, sessions: Sessions, rows: list[BookRow], live:
             raise ValueError(f"snapshot: the unfinished work of {symbol} is empty, or does not fit its orders")
 
 
-def _restore_refused_order(state: State, row: RefusedOrderRow | RefusedListRow) -> None:
+def _read_refused(item: object, level: int) -> RefusedOrderRow | RefusedListRow | RefusedReplaceRow:
+    first = item[0] if isinstance(item, list | tuple) and item else None
+    if isinstance(first, bytes) and level >= RETRIES_LEVEL:
+        return read_row(RefusedReplaceRow, item, level)
+    if isinstance(first, list | tuple):
+        return read_row(RefusedListRow, item, level)
+    return read_row(RefusedOrderRow, item, level)
+
+
+def _restore_refused_order(state: State, row: RefusedOrderRow | RefusedListRow | RefusedReplaceRow) -> None:
     content, refused_orders = row.content(), state.refused_orders
-    name = first_order(content).client_order_id
+    name = id_of(content)[1].decode()
     # The rows must be sorted by account, so compare with the account that was added last.
     if refused_orders.accounts and content.account < next(reversed(refused_orders.accounts)):
         raise ValueError("snapshot: refused orders must be sorted by account")

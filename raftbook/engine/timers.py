@@ -11,7 +11,7 @@ from raftbook.engine.schedules import run_step
 from raftbook.engine.session_commands import forget_idle_sessions
 from raftbook.engine.sessions.table import Sessions
 from raftbook.engine.state.state import State
-from raftbook.engine.trading.mass_endings import expire_orders
+from raftbook.engine.trading.mass_endings import expire_orders, start_due_exits
 
 
 @final
@@ -66,6 +66,7 @@ _TIMERS: Final[list[_Timer]] = [
         lambda state, _, time: cancel_due_accounts(state, time),
         ends_orders=True,
     ),
+    _Timer(lambda _, __: None, lambda state, _, __: start_due_exits(state)),
     _Timer(lambda state, _: state.writer.time if has_unfinished_work(state) else None, _go_on),
     _Timer(lambda _, sessions: sessions.forget_at, lambda state, sessions, _: forget_idle_sessions(state, sessions)),
 ]

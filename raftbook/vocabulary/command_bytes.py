@@ -32,6 +32,7 @@ from raftbook.vocabulary.commands import (
     Malformed,
     NewList,
     NewOrder,
+    ReplaceOrder,
     SessionCommand,
     SessionLogon,
     SessionRequest,
@@ -63,6 +64,7 @@ from raftbook.vocabulary.stamp_bytes import (
 from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
+    FROM_HEADER,
     IDENTIFIER_PATTERN,
     LONG_COMMANDS_LEVEL,
     MAX_DECIMALS,
@@ -70,6 +72,8 @@ from raftbook.vocabulary.types import (
     MOST_ACCOUNTS_OF_KEY,
     MOST_LIST_ORDERS,
     NEWEST_LEVEL,
+    RETRIES_LEVEL,
+    STOPS_LEVEL,
     VENUE_LEVEL,
     WORDING_LEVEL,
     Number,
@@ -132,7 +136,8 @@ def with_short_orders(command: NewList) -> tuple[Any, ...]:
     """Returns a list's fields for encoding. Each order is cut to the field count that it would have alone."""
     orders: list[tuple[Any, ...]] = [*command.orders]
     short = [order[: _FORMS[NewOrder].count_of(order)] for order in orders]
-    return command.symbol, command.account, command.client_list_id, command.list_type, short, command.not_after
+    fields: tuple[Any, ...] = command
+    return (*fields[:4], short, *fields[5 : field_count(command)])
 
 
 def encode_command(command: Command, default_not_after: int | None = None) -> bytes:
@@ -301,6 +306,18 @@ def fault_of_tail(order: Command) -> Malformed | None:
         except _InvalidFieldError as error:
             return Malformed(str(error))
     return None
+
+
+def at_level(command: Command, feature_level: int) -> Command:
+    """Returns the command as a node logs it at this feature level, which may lack one of these optional fields.
+
+    `legacy_rules` asks for the only rules that older levels have. A header must not make a replace fail there.
+    """
+    if feature_level < RETRIES_LEVEL and isinstance(command, ReplaceOrder):
+        return command._replace(replace_id=None) if (command.replace_id or "").startswith(FROM_HEADER) else command
+    if feature_level < STOPS_LEVEL and isinstance(command, NewList):
+        return command._replace(legacy_rules=None)
+    return command
 
 
 def first_level(command: Command) -> int:

@@ -127,7 +127,13 @@ _TRAILING_PERCENT: Final = Amount(
 )
 _PROCEEDS: Final = Amount("Sell for this sum, before the fee, not by quantity.", "100.00")
 _PEG: Final = "Sets the price once, from the best order on the chosen side. A given price then acts as the limit."
-_IF_REACHED: Final = Added(4, "What to do if the stop price is already reached. Default: trigger.")
+_IF_REACHED: Final = Added(
+    4, "What to do if the stop price is already reached. Default: refuse, but trigger if the stop trails."
+)
+_LEGACY_RULES: Final = Added(
+    9, "Asks for the rules of feature level 8, under which a partial fill can leave a position without its stop."
+)
+_REPLACE_ID: Final = Added(9, "An id for this replace, which makes it safe to repeat. An order remembers its last 16.")
 _GENERATION: Final = Added(4, "A counter for reusing a client order id: raise it once the earlier order has ended.")
 
 
@@ -193,8 +199,8 @@ class NewList(NamedTuple):
     """Enters two or three orders of one account in one instrument, all or none.
 
     `oco` has a pair, of which one cancels the other. `oto` has an entry order, and an exit that starts when the entry
-    order is filled. `otoco` has an entry order and a pair of exits. An exit without a quantity gets that of the entry
-    order.
+    order ends, for the share that was filled. `otoco` has an entry order and a pair of exits. An exit without a
+    quantity gets that of the entry order.
     """
 
     symbol: Symbol
@@ -203,6 +209,7 @@ class NewList(NamedTuple):
     list_type: ListType
     orders: Annotated[tuple[NewOrder, ...], Orders()]
     not_after: Time | None = None
+    legacy_rules: Annotated[bool, Flag(), _LEGACY_RULES] | None = None
 
 
 class CancelOrder(NamedTuple):
@@ -235,6 +242,7 @@ class ReplaceOrder(NamedTuple):
         Annotated[Number, Amount("The new displayed quantity. 0 shows the whole order.", "1", lowest=0)] | None
     ) = None
     expire_time: Time | None = None
+    replace_id: Annotated[ClientOrderId, _REPLACE_ID] | None = None
 
 
 class AddInstrument(NamedTuple):
@@ -790,7 +798,8 @@ OF_NEW_ORDERS: Final = (NewOrder, NewList, ReplaceOrder)
 
 FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
-    ReplaceOrder: {6: 1, 9: 1},
+    ReplaceOrder: {6: 1, 9: 1, 10: 9},
+    NewList: {6: 1, 7: 9},
     AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6},
     SetLimits: {9: 1, 10: 6},
     AddQuestion: {10: 1, 12: 7},

@@ -25,8 +25,8 @@ from typing import (
 from msgspec import Meta, Struct, ValidationError, convert, defstruct, msgpack
 
 from raftbook.vocabulary import fields
-from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list
-from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL, NewList, NewOrder
+from raftbook.vocabulary.command_bytes import NOT_OF_ITS_LIST, belongs_to_list, decode_command
+from raftbook.vocabulary.commands import FIRST_LEVELS, TAIL, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import SET_BY_ENGINE, Indication, OrderState, Trade
 from raftbook.vocabulary.fields import (
@@ -190,7 +190,7 @@ class _Row(Struct, array_like=True, forbid_unknown_fields=True, gc=False):
 class TermsRow(_Row):
     """The terms of an order, as its owner entered them. `spend` is in units of the quote asset.
 
-    An order with `proceeds` has no quantity, and an exit may have none.
+    An order with `proceeds` has no quantity, and an exit may have none. The last two fields are as in `Terms`.
     """
 
     price: Natural | None
@@ -199,6 +199,8 @@ class TermsRow(_Row):
     display_quantity: Positive | None
     expire_time: Natural | None
     spend: Annotated[Positive, Added(3)] | None = None
+    lowered_from: Annotated[Positive, Added(9)] | None = None
+    replaces: Annotated[bytes, Meta(min_length=1), Added(9)] | None = None
 
 
 def _order_fields(name: str, types: dict[str, Any], *optional: str) -> Any:
@@ -271,6 +273,21 @@ class RefusedListRow(_Row):
         return NewList(orders[0].symbol, orders[0].account, self.client_list_id, self.list_type, orders)
 
 
+class RefusedReplaceRow(_Row):
+    """A refused replace, and the answer. Its first field is bytes: the command without `not_after`, as in the log."""
+
+    command: bytes
+    detail: str | None
+    reason: Reason
+    not_after: Natural
+
+    def content(self) -> ReplaceOrder:
+        command = decode_command(self.command)
+        if not isinstance(command, ReplaceOrder) or command.replace_id is None:
+            raise ValueError("snapshot: a refused replace is no replace with an id")
+        return command
+
+
 class PositionRow(NamedTuple):
     """An account's position in a contract (bought minus sold), and the amount that it has paid."""
 
@@ -312,7 +329,8 @@ class BookRow(_Row):
     `inactive` has the exits that have not started, by order id.
     `due_lists` has the ids of the lists whose entries are filled, in that sequence. `best_prices` has the order id and
     the best last trade of each stop that trails, in the order of `stops`. `first_trade_ids` has the trade from which
-    each of them trails. `standing` are the bytes of engine/state/standing_trades.py.
+    each of them trails. `standing` are the bytes of engine/state/standing_trades.py. `lists` has the id of each live
+    list that follows the rules of level 9, in ascending order, and whether its pair has traded.
     """
 
     instrument: InstrumentRow
@@ -332,6 +350,7 @@ class BookRow(_Row):
     first_trade_ids: Annotated[list[Natural], Added(7)] | None = None
     has_broken_trades: Annotated[bool, Added(7)] | None = None
     are_stops_paused: Annotated[bool, Added(7)] | None = None
+    lists: Annotated[list[tuple[Positive, bool]], Added(9)] | None = None
 
 
 class ArchivedRow(_Row):
@@ -471,6 +490,7 @@ class ExchangeRow(_Row):
     | `previous_trades` | [id of a busted trade, id and price of the trade before it]                                |
     | `wordings`        | a WordingRow for each question that has a Wording                                          |
     | `senders`         | [sender, its last stamp number, the stamps' `until` in minutes], sorted by sender          |
+    | `closed_table`    | when each of the first closed orders left the queue, and their accounts (closed_orders.py) |
 
     From feature level 5 on, a closed order is stored as the bytes of its OrderState, unless its original terms are
     kept. Once there has been a session, `sessions` and `old_invitations` stay even if they are empty.
@@ -497,6 +517,7 @@ class ExchangeRow(_Row):
     previous_trades: Annotated[list[tuple[Positive, Positive, Natural]], Added(7)] | None = None
     wordings: Annotated[list[Any], Added(7)] | None = None
     senders: Annotated[list[tuple[_Sender, _Int31, _Int31]], Added(8)] | None = None
+    closed_table: Annotated[tuple[list[Natural], list[str]], Added(9)] | None = None
 
 
 class TradesRow(_Row):

@@ -35,6 +35,9 @@ CLIENT_ORDER_ID_PATTERN: Final = re.compile(r"[!-~]{1,64}", re.ASCII)
 LONG_REFERENCE_PATTERN: Final = re.compile(r"[!-~]{1,255}", re.ASCII)
 """Shape of a payment's reference in JSON. The log has its `stored_reference`."""
 
+FROM_HEADER: Final = "ik-"
+"""The start of an id that was made from the HTTP header Idempotency-Key."""
+
 CLIENT_LIST_ID_PATTERN: Final = re.compile(r"[!-~]{1,62}", re.ASCII)
 """Shape of a client list id. It is short enough to become a client order id when `-1` is appended."""
 
@@ -96,6 +99,12 @@ MOST_VOTERS: Final = 9
 
 NEWEST_LEVEL: Final = 9
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
+
+STOPS_LEVEL: Final = 9
+"""From this feature level on, a partial fill lowers exits and stops, and a stop that would run at once is refused."""
+
+RETRIES_LEVEL: Final = 9
+"""From this feature level on, a replace can have an id, and each account's latest closed orders outlast the queue."""
 
 STAMPS_LEVEL: Final = 8
 """From this feature level on, a command can have a stamp."""
@@ -391,7 +400,7 @@ class ListType(_LabelledEnum):
     OCO = codes.OCO
     """A pair: one cancels the other."""
     OTO = codes.OTO
-    """An entry order, and an exit order that starts when the entry order is filled."""
+    """An entry order, and an exit order that starts for what the entry order has filled."""
     OTOCO = codes.OTOCO
     """An entry order, and a pair of exit orders of which one cancels the other."""
 
@@ -541,7 +550,7 @@ class EventKind(_LabelledEnum):
     """A `tick` that came too late, or bytes in the log that are not a command."""
     ORDER_TRIGGERED = codes.ORDER_TRIGGERED
     ORDER_RESTATED = codes.ORDER_RESTATED
-    """The exchange changed an order itself: an iceberg refresh, a self-trade decrement, or a stop began to trail."""
+    """The exchange changed an order itself: it lowered the order, refreshed an iceberg, or a stop began to trail."""
     INDICATIVE_CHANGED = codes.INDICATIVE_CHANGED
     AUCTION_UNCROSSED = codes.AUCTION_UNCROSSED
     KEY_CREATED = codes.KEY_CREATED

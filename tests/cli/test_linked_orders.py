@@ -93,10 +93,13 @@ def test_conflicting_options_are_refused_with_an_explanation(run, line, words):
     assert words in result.stderr
 
 
-def test_an_oco_pair_with_a_reached_stop_price_warns_or_is_refused_on_request(run):
+def test_an_oco_pair_with_a_reached_stop_price_is_refused_or_warns_if_it_asks_to_run(run):
     line = f"{SELL} --account r --price 130 --or-stop 125"
-    assert json.loads(run(f"{line} --if-reached refuse").stdout)["reason"] == "would_trigger"
-    assert "warning: the last trade had reached the stop price 125.00" in run(f"{line} --dry-run").stderr
+    assert json.loads(run(line).stdout)["reason"] == "would_trigger"
+    assert (
+        "warning: the last trade had reached the stop price 125.00"
+        in run(f"{line} --if-reached trigger --dry-run").stderr
+    )
 
 
 def test_using_a_list_id_as_an_order_id_gives_a_hint_with_the_orders_of_the_list(run):
@@ -112,7 +115,7 @@ def test_the_warning_about_a_list_in_a_file_names_its_line(run, tmp_path):
         {"side": "buy", "order_type": "stop", "stop_price": "11", "trailing_percent": "2"},
     ]
     linked = bracket("t", symbol="SPOT", account="bob", list_type="oto", orders=orders)
-    file.write_text(json.dumps({"op": "new_list", **linked}))
+    file.write_text(json.dumps({"op": "new_list", **linked, "legacy_rules": True}))
     for more in ("--dry-run", "-o csv"):
         assert "warning: line 1: the stop t-2 pays at most 11.77" in run(f"submit --file {file} {more}").stderr
     assert "warning: the stop t-2" in run("replace --account bob --client-order-id t-1 --price 39").stderr

@@ -8,6 +8,7 @@ With `--venue`, every life has schedules and contracts.
 With `--adjustments`, every life has questions, corrections, dividends, limits on positions, and sessions.
 With `--phases`, every life sends each type of order and list in each phase of trading.
 With `--shortfalls`, every life has corrections and refunds that its accounts can barely pay.
+With `--exits`, every life has brackets that are filled in part, replaces with ids, and many withdrawals.
 With `--tight`, the limits of work are so low that small books meet them, and many commands are drawn to meet them.
 The seed chooses the feature level of a life, unless `--level` names it. `upgrade` raises 5 to 6 while work is left.
 A life that fails prints the command that repeats it. Exit code 1 if any did.
@@ -33,6 +34,7 @@ from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, NEWEST_LEVEL, WorkLimits
 from tests.engine.adjustment_flow import AdjustmentFlow
 from tests.engine.dense_flow import SYMBOLS, DenseFlow
+from tests.engine.exit_flow import ExitFlow
 from tests.engine.key_flow import MOST_KEYS, KeyFlow
 from tests.engine.limit_flow import LimitFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
@@ -251,6 +253,24 @@ def live_with_shortfalls(
     return Life(seed, both.next_sequence - 1, both.reached + flow.reached, both.digest.hexdigest())
 
 
+def live_with_exits(
+    seed: int, *, tight: bool = False, level: str | None = None, entries_per_check: int = ENTRIES_PER_CHECK
+) -> Life:
+    """A life of the newest level. Every fourth has so short a memory that the table of closed orders fills up."""
+    del tight, level
+    flow, both = ExitFlow(Random(seed)), SideBySide(100 if seed % 4 else 1, through_bytes=seed % 2 == 1)
+    both.apply(flow.now, flow.begin())
+    while both.next_sequence <= 2 * COMMANDS_PER_LIFE:
+        commands = flow.commands(both.exchange)
+        both.apply(flow.now, commands)
+        if both.exchange.log_index % (2 * entries_per_check) == 0:
+            both.exchange.check()
+            both.assert_equal_state()
+        if both.exchange.log_index % (8 * entries_per_check) == 0:
+            both.restore()
+    return Life(seed, both.next_sequence - 1, both.reached, both.digest.hexdigest())
+
+
 def _work(seed: int, tight: bool, level: str | None) -> Work:
     level = level or LEVELS[seed % len(LEVELS)]
     numbers = Random(f"limits of {seed}")
@@ -302,6 +322,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("--adjustments", action="store_true", help="every life has corrections and dividends")
     parser.add_argument("--phases", action="store_true", help="every life has each type of order in each phase")
     parser.add_argument("--shortfalls", action="store_true", help="every life has corrections with little free money")
+    parser.add_argument("--exits", action="store_true", help="every life has brackets that are filled in part")
     parser.add_argument("--tight", action="store_true", help="the limits of work are low")
     parser.add_argument("--level", choices=sorted(set(LEVELS)), help="the feature level of every life")
     parser.add_argument("--check-every", type=int, default=ENTRIES_PER_CHECK, help="entries between two checks")
@@ -311,6 +332,7 @@ def main(arguments: Sequence[str]) -> int:
     kind = live_with_adjustments if options.adjustments else kind
     kind = live_through_phases if options.phases else kind
     kind = live_with_shortfalls if options.shortfalls else kind
+    kind = live_with_exits if options.exits else kind
     life = partial(kind, tight=options.tight, level=options.level, entries_per_check=options.check_every)
 
     screen = Console(stderr=True)
@@ -327,14 +349,9 @@ def main(arguments: Sequence[str]) -> int:
             if isinstance(outcome, Failure):
                 failures += 1
                 again = f"python -m tests.engine.against_naive_book --seed {outcome.seed} --commands 1"
-                again += f" --check-every {options.check_every}" + (" --lists" if options.lists else "")
-                again += " --sessions" if options.sessions else ""
-                again += " --tight" if options.tight else ""
+                again += f" --check-every {options.check_every}"
                 again += f" --level {options.level}" if options.level else ""
-                again += " --venue" if options.venue else ""
-                again += " --adjustments" if options.adjustments else ""
-                again += " --phases" if options.phases else ""
-                again += " --shortfalls" if options.shortfalls else ""
+                again += "".join(f" --{name}" for name, value in vars(options).items() if value is True)
                 print(f"{outcome.story}\nseed {outcome.seed} FAILED; again: {again}", flush=True)
                 continue
             commands += outcome.commands

@@ -11,6 +11,7 @@ from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 from tests.engine.adjustment_flow import AdjustmentFlow
 from tests.engine.dense_flow import SYMBOLS
 from tests.engine.determinism import ORIGIN, Log, raw_entry, state_machine
+from tests.engine.exit_flow import ExitFlow
 from tests.engine.limit_flow import LimitFlow
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.node_flow import NodeFlow
@@ -168,5 +169,17 @@ def stamps_log() -> Log:
     return writer.log("stamps")
 
 
+def exits_log(subject: str, closed_orders_kept: int) -> Log:
+    """Brackets that are filled in part, and replaces with ids. A short memory fills the table of closed orders."""
+    flow = ExitFlow(Random(closed_orders_kept))
+    writer = Writer(closed_orders_kept, flow.now)
+    writer.write(flow.now, flow.begin())
+    while writer.count < 3 * COMMANDS:
+        commands = flow.commands(writer.exchange)
+        writer.write(flow.now, commands)
+    return writer.log(subject)
+
+
 def drawn_logs() -> list[Log]:
-    return [sessions_log(), venue_log(), work_log(), limits_log(), adjustments_log(), upgrade_log(), stamps_log()]
+    logs = [sessions_log(), venue_log(), work_log(), limits_log(), adjustments_log(), upgrade_log(), stamps_log()]
+    return [*logs, exits_log("exits", 100), exits_log("retries", 1)]

@@ -228,6 +228,8 @@ class ListFlow(DenseFlow):
         )
         if chance() < 0.12:
             command = self._changed(command, time)
+        if chance() < 0.1:
+            command = command._replace(legacy_rules=True)
         self._lists.append(command)
         self._entered.append(self.numbers.choice(command.orders))
         return command
@@ -283,7 +285,9 @@ class ListFlow(DenseFlow):
     def _list_again(self) -> NewList:
         """A copy of a list, recent or so old that some of its orders are forgotten; sometimes not quite a copy."""
         command = self.numbers.choice(self._lists[self.numbers.choice((-3, -3, -40)) :])
-        what = self._one_of({"same": 6, "changed": 2, "later": 2, "generation": 3})
+        what = self._one_of({"same": 6, "changed": 2, "later": 2, "generation": 3, "other rules": 1})
+        if what == "other rules":
+            return command._replace(legacy_rules=None if command.legacy_rules else True)
         if what == "changed":
             return self._changed(command, 0)
         if what == "later" and command.not_after is not None:

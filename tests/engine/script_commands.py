@@ -125,6 +125,7 @@ def _new_list(head: str, orders: str) -> NewList:
     account, list_type, symbol, *terms = head.split()
     named = dict(term.split("=") for term in terms)
     name, not_after = named.pop("id", "list"), _optional(named, "not_after", parse_time)
+    is_legacy = _optional(named, "legacy_rules", {"true": True}.__getitem__)
     if named:
         raise ValueError(f"no such terms here: {', '.join(named)}, in: {head}")
     parsed = []
@@ -133,7 +134,7 @@ def _new_list(head: str, orders: str) -> NewList:
         quantity = [words.pop(0)] if words and words[0][0].isdigit() else []
         words += [] if " id=" in order else [f"id={name}-{number}"]
         parsed.append(parse_command(" ".join([account, side, *quantity, symbol, *words])))
-    return NewList(symbol, account, name, ListType[list_type.upper()], tuple(parsed), not_after)
+    return NewList(symbol, account, name, ListType[list_type.upper()], tuple(parsed), not_after, is_legacy)
 
 
 def parse_time(text: str) -> int:
@@ -226,6 +227,7 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
                 _optional(named, "stop", _number),
                 _optional(named, "display", _number),
                 _optional(named, "expire", parse_time),
+                named.pop("replace_id", None),
             )
         case [account, ("buy" | "sell") as side, symbol, *terms] if symbol[0].isalpha():
             terms = ["market", *terms] if "spend" in named or "proceeds" in named else terms

@@ -12,7 +12,7 @@
     alice sell 5 ACME market id=a2 [not_after=60]
     alice buy 5 ACME stop=101.00 id=a3                  a stop
     alice buy 5 ACME @ 102.00 stop=101.00 id=a4         a stop_limit; [limit|market|stop|stop_limit] names any type
-    alice replace a1 [price=100.30] [quantity=4] [stop=…] [display=…] [expire=…]
+    alice replace a1 [price=100.30] [quantity=4] [stop=…] [display=…] [expire=…] [replace_id=r1]
     alice cancel a1                                     an order is named by its client order id, or by #ORDER_ID
     alice cancel_all [ACME] [buy|sell]
     key key00001 trade alice bob [name=ann] [public=…]  creates an API key; its public key is made of its id
@@ -23,6 +23,7 @@
     alice buy ACME spend=350 id=a5                      a market order for an amount; a sell has proceeds=350
     alice sell 5 ACME trailing_percent=5 id=a6          a field of the tail has its own name
     alice oto ACME id=b1 [buy 5 @ 100, sell @ 110]      a list; orders without an id are b1-1 and b1-2
+                                                        `legacy_rules=true` stands before the bracket
     fees ACME [alice] [maker=-0.05] [taker=0.20]
     credit alice 500 USD
     block alice                                         or `unblock`

@@ -56,6 +56,7 @@ from tests.engine.against_naive_book import (
     live,
     live_at_a_venue,
     live_with_adjustments,
+    live_with_exits,
     live_with_sessions,
 )
 from tests.engine.limit_flow import OF_AN_UPGRADE, OF_LEVEL_5, OF_LIMITS
@@ -353,6 +354,25 @@ def test_engine_matches_oracle_with_corrections_and_dividends():
     assert live_with_adjustments(1).reached["fill_corrected"]
 
 
+OF_EXITS = (
+    *(f"order_restated: {reason}, otoco" for reason in ("oco", "expired", "no_liquidity", "self_trade")),
+    *(f"order_restated: {reason}" for reason in ("ioc", "replaced_to_zero")),
+    *("order_replaced, duplicate", "list_rejected: would_trigger"),
+    *(f"replace_rejected: {reason}" for reason in ("would_trigger", "invalid_order", "duplicate_client_order_id")),
+)
+
+
+def test_engine_matches_oracle_on_brackets_that_are_filled_in_part():
+    reached = sum((live_with_exits(seed).reached for seed in (1, 2, 4)), Counter())
+    assert [name for name in OF_EXITS if not reached[name]] == []
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("seed", range(5, 5 + tries(10)))
+def test_engine_matches_oracle_on_brackets_for_many_seeds(seed):
+    assert live_with_exits(seed).commands >= COMMANDS_PER_LIFE
+
+
 KINDS_OF_LIVES = (partial(live, lists=True), live_with_sessions, live_at_a_venue)
 
 
@@ -361,7 +381,9 @@ KINDS_OF_LIVES = (partial(live, lists=True), live_with_sessions, live_at_a_venue
     ("level", "names"), [("5", OF_LEVEL_5), (UPGRADE, OF_AN_UPGRADE), ("6", OF_LIMITS)], ids=["5", UPGRADE, "6"]
 )
 def test_engine_matches_oracle_under_work_limits(level, names):
-    reached = sum((life(1, tight=True, level=level).reached for life in KINDS_OF_LIVES), Counter())
+    reached = sum(
+        (life(seed, tight=True, level=level).reached for life in KINDS_OF_LIVES for seed in (1, 2)), Counter()
+    )
     assert [name for name in names if not reached[name]] == []
     assert level != "6" or not reached["order_canceled: too_many_matches"]
 

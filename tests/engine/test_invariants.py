@@ -401,6 +401,13 @@ class TestInvariantCheck:
                 "an exit has started only if its entry is filled",
             ),
             ("change('bob', 'traded-2', filled_quantity=1, notional=1)", "the other has ended without a trade"),
+            (
+                (
+                    "exchange.feature_level = 9; one = order('pair-2'); one.order_list.is_legacy = False; "
+                    "one.status = OrderStatus.OPEN; one.quantity += 1; one.filled_quantity = one.notional = 1"
+                ),
+                "if a pair's stop has traded, or its limit order is filled, the other has ended",
+            ),
             ("order('waits-2').side = Side.BUY", "the orders of a pair have the same side and quantity"),
             ("order('pair-2').status = OrderStatus.OPEN", "one order of a pair is a stop that waits"),
             (
@@ -432,7 +439,7 @@ class TestInvariantCheck:
             order(name).tail = tail_with(order(name).tail, changes)
 
         def split(member):
-            orders, member.order_list = member.order_list.orders, OrderList(member)
+            orders, member.order_list = member.order_list.orders, OrderList(member, is_legacy=True)
             member.order_list.orders = orders
 
         names = {"exchange": exchange, "registry": registry, "order": order, "tail": tail, "split": split}

@@ -162,7 +162,9 @@ def new_lists(draw):
     orders = [order._replace(symbol=symbol, account=account, not_after=None) for order in orders]
     if list_type is not ListType.OCO and draw(st.booleans()):
         orders[1:] = [order._replace(quantity=NO_QUANTITY) for order in orders[1:]]
-    return NewList(symbol, account, orders[0].client_order_id[:62], list_type, tuple(orders), late)
+    return NewList(
+        symbol, account, orders[0].client_order_id[:62], list_type, tuple(orders), late, draw(st.none() | st.just(True))
+    )
 
 
 cancel_orders = st.builds(
@@ -180,6 +182,7 @@ replace_orders = with_any_of(
     stop_price=optional_numbers,
     display_quantity=optional_numbers | st.just(Number(0, 0)),
     expire_time=optional_times,
+    replace_id=st.none() | identifiers,
 )
 titles = st.text(st.characters(exclude_categories=("Cc", "Cs")), min_size=1, max_size=50)
 new_instruments = with_any_of(

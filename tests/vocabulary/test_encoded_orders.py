@@ -38,7 +38,8 @@ def test_no_valid_command_is_read_as_malformed(command):
 
 @given(strategies.orders_by_quantity | strategies.cancel_orders | strategies.replace_orders)
 def test_common_orders_cancels_and_replaces_are_not_fully_decoded(command):
-    assert read_like_the_decoder(encode_command(command)) is EncodedOrder
+    has_id = getattr(command, "replace_id", None) is not None  # A node may have to remove it.
+    assert read_like_the_decoder(encode_command(command)) is (type(command) if has_id else EncodedOrder)
 
 
 @pytest.mark.parametrize(

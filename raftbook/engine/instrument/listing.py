@@ -161,12 +161,6 @@ class Settlement:
         brought = price * leaves * factor // divisor
         return brought - brought * highest // MOST_FEE
 
-    def sure_quantity(self, entry: Leg) -> int:
-        """The least quantity that a list's entry order leaves for its exits after fees, not yet rounded to a lot."""
-        if not self.pays_in_base(entry.side):
-            return entry.leaves
-        return self.quantity_of(self.sure_to_bring(entry))
-
     def quantity_of(self, base_amount: int) -> int:
         """The largest quantity that is at most this amount of the base asset."""
         factor: int = self._base_factor
@@ -277,6 +271,14 @@ class Listing:
         """The first bytes of an OrderEvent of this instrument, indexed by event kind."""
         self.scratch = out
         """A scratch buffer in which each of the instrument's orders builds its cached encoding, `Order.text`."""
+
+    def quantity_of_exits(self, side: i64, quantity: i64, fees: Fees | None) -> int:
+        """The whole lots that an entry order with these terms is sure to leave for its exits, after its fee."""
+        settlement = self.settlement
+        if settlement is None or fees is None or not settlement.pays_in_base(side):
+            return quantity
+        lot: int = self.lot_size
+        return settlement.quantity_of(settlement.sure_to_bring(Leg(side, NONE, quantity, fees))) // lot * lot
 
 
 def _power_of_ten(exponent: int) -> int:

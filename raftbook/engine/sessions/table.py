@@ -321,11 +321,11 @@ class Sessions(Observer):
             self.note_idleness(writer, owner)
         return receivers
 
-    def repeated(self, writer: EventWriter, order: Order) -> None:
+    def repeated(self, writer: EventWriter, kind: int, order: Order) -> None:
         if self.asker is not None:
             name = self.name_of(order.account.name, order.order_id) or order.client_order_id.decode()
             fields: list[object] = [name, None, None, None, None, None, True]
-            self._deliver(writer, self.asker, self._write(writer, ORDER_ACCEPTED, order, fields))
+            self._deliver(writer, self.asker, self._write(writer, kind, order, fields))
 
     def refused(
         self,

@@ -10,11 +10,14 @@ of an Order.
 **Retention.** At feature level 1, each account keeps its last CLOSED_ORDERS_KEPT closed orders. So memory grows with
 the number of accounts. From level 2 on, all accounts together keep the last KEPT_IN_ALL * CLOSED_ORDERS_KEPT. Even at
 100,000 orders a second, that covers the default time limit (`not_after`) of a duplicate.
+
+One busy account can flush that queue in minutes. So from level 9 on, an order that leaves it moves to a table for a
+day, if it is among the latest of its account (rule 78).
 """
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from typing import TYPE_CHECKING, Final, cast, final
 
 from librt.strings import BytesWriter
@@ -23,6 +26,8 @@ from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.vocabulary.codes import BUY
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain, order_names
 from raftbook.vocabulary.snapshot_rows import OrderRow
+from raftbook.vocabulary.types import DAY_NS
+from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -34,6 +39,9 @@ if TYPE_CHECKING:
 
 KEPT_IN_ALL: Final = 50
 """From feature level 2 on, the exchange remembers KEPT_IN_ALL * CLOSED_ORDERS_KEPT closed orders of all accounts."""
+
+LATEST_KEPT: Final = 100
+"""The table keeps an order while it is among so many latest closed orders of its account."""
 
 _ENTERED: Final = OrderRow.__struct_fields__.index("entered")
 _AFTER_FEES: Final = OrderRow.__struct_fields__.index("taker_fee") + 1
@@ -70,6 +78,52 @@ def _make_room(of_account: SteadyDict[bytes, bytes], client_order_id: bytes) -> 
 
 
 @final
+class ClosedTable:
+    """The closed orders that have outlasted the queue. Each step is O(1).
+
+    `since` has the log time at which each entered, and `by_account` lists them, both oldest first. `by_count` has the
+    accounts with 0, 1, 2 or more orders here, each in the order in which they got that number. The first is unused.
+    """
+
+    __slots__ = ("by_account", "by_count", "since")
+
+    def __init__(self) -> None:
+        self.since: OrderedDict[bytes, int] = OrderedDict()
+        self.by_account: dict[str, list[bytes]] = {}
+        self.by_count: list[OrderedDict[str, None]] = [OrderedDict()]
+
+    def add(self, account: str, closed: bytes, time: int) -> None:
+        self.since[closed] = time
+        orders = self.by_account.setdefault(account, [])
+        orders.append(closed)
+        self._recount(account, len(orders) - 1, len(orders))
+
+    def pop_oldest(self, account: str) -> bytes:
+        orders = self.by_account[account]
+        closed = orders.pop(0)
+        del self.since[closed]
+        if not orders:
+            del self.by_account[account]
+        self._recount(account, len(orders) + 1, len(orders))
+        return closed
+
+    def _recount(self, account: str, before: int, now: int) -> None:
+        by_count = self.by_count
+        if before > 0:
+            del by_count[before][account]
+        if now == len(by_count):
+            by_count.append(OrderedDict())
+        if now > 0:
+            by_count[now][account] = None
+        if len(by_count) > 1 and not by_count[-1]:
+            by_count.pop()
+
+    def accounts(self) -> list[str]:
+        """The accounts, in the order of `by_count`."""
+        return [account for accounts in self.by_count for account in accounts]
+
+
+@final
 class ClosedOrders:
     """Closed orders by account and client order id. They are in the registry's `orders`, too.
 
@@ -85,8 +139,11 @@ class ClosedOrders:
         "_queues",
         "by_account",
         "entered_terms",
+        "has_table",
         "is_shared",
         "kept",
+        "table",
+        "time",
     )
 
     def __init__(self, orders: SteadyDict[int, Order | bytes], kept: int) -> None:
@@ -97,6 +154,10 @@ class ClosedOrders:
         self.entered_terms: dict[int, Terms] = {}
         self.is_shared = False
         """Whether the accounts share one queue: from feature level 2 on."""
+        self.has_table = False
+        self.table = ClosedTable()
+        self.time = 0
+        """The log time of the current entry."""
         self._orders = orders
         self._queues: dict[str, deque[bytes]] = {}
         self._queue: deque[bytes] = deque()
@@ -104,13 +165,34 @@ class ClosedOrders:
 
     @property
     def queues(self) -> dict[str, deque[bytes]]:
-        """The eviction queues by account, oldest closed order first. A shared queue has the empty key."""
+        """The eviction queues by account, oldest closed order first. A shared queue has the empty key.
+
+        If the table has orders, the result is a copy that begins with them.
+        """
+        if self.table.since:
+            return {"": deque(self.table.since) + self._queue}
         return {"": self._queue} if self.is_shared else self._queues
 
     @property
     def most(self) -> int:
         """The maximum length of a queue."""
         return KEPT_IN_ALL * self.kept if self.is_shared else self.kept
+
+    @property
+    def latest_kept(self) -> int:
+        """LATEST_KEPT, or less if a test has set `kept` very low."""
+        return min(LATEST_KEPT, 10 * self.kept)
+
+    def advance_to(self, time: int, most: int) -> None:
+        """Set the time, and forget up to `most` orders that have been in the table for more than a day."""
+        self.time = time
+        table = self.table
+        while table.by_account and most > 0:
+            oldest = next(iter(table.since))
+            if time <= table.since[oldest] + DAY_NS:
+                return
+            self._forget(table.pop_oldest(order_names(oldest)[2]))
+            most -= 1
 
     def share(self) -> None:
         """Merge all accounts' queues into one, sorted by order id, as feature level 2 requires. O(orders)."""
@@ -145,9 +227,37 @@ class ClosedOrders:
         self._orders[order.order_id] = closed
         queue = self._put(account.name, account.closed_orders, order.client_order_id, closed)
         if len(queue) > self.most:
-            self._forget(queue.popleft())
-            if len(queue) > self.most:  # Forget a second order: merging the queues in `share` may exceed the limit.
-                self._forget(queue.popleft())
+            self._leave_queue(queue.popleft())
+            if len(queue) > self.most:  # Take a second order: merging the queues in `share` may exceed the limit.
+                self._leave_queue(queue.popleft())
+
+    def _leave_queue(self, closed: bytes) -> None:
+        """Move an order to the table, or forget it."""
+        order_id, client_order_id, account = order_names(closed)
+        of_account, table = self.by_account[account], self.table
+        if not self.has_table or (len(of_account) > self.latest_kept and account not in table.by_account):
+            self._remove(closed, order_id, client_order_id, account, of_account)
+            return
+        table.add(account, closed, self.time)
+        while len(of_account) > self.latest_kept and account in table.by_account:
+            self._forget(table.pop_oldest(account))
+        if len(table.since) > self.most:
+            self._forget(table.pop_oldest(next(iter(table.by_count[-1]))))
+
+    def restore_table(self, times: list[int], accounts: list[str]) -> None:
+        """Move the first restored orders to the table. The arguments are its `since` and its `accounts`."""
+        table = self.table
+        if not 0 < len(times) <= len(self._queue) or times != sorted(times):
+            raise ValueError("snapshot: the table of closed orders is empty, too long, or not in the order of time")
+        for time in times:
+            let_others_run()
+            closed = self._queue.popleft()
+            table.add(order_names(closed)[2], closed, time)
+        for account in accounts:
+            if account in table.by_account:
+                table.by_count[len(table.by_account[account])].move_to_end(account)
+        if table.accounts() != accounts:
+            raise ValueError("snapshot: the table of closed orders does not list its accounts by their counts")
 
     def restore(self, closed: bytes, accounts: dict[str, Account]) -> None:
         """Add a closed order from a snapshot. Call this in the order in which the orders closed.
@@ -180,8 +290,12 @@ class ClosedOrders:
 
     def _forget(self, closed: bytes) -> None:
         order_id, client_order_id, account = order_names(closed)
+        self._remove(closed, order_id, client_order_id, account, self.by_account[account])
+
+    def _remove(
+        self, closed: bytes, order_id: int, client_order_id: bytes, account: str, of_account: SteadyDict[bytes, bytes]
+    ) -> None:
         self._orders.pop(order_id)
-        of_account = self.by_account[account]
         latest = of_account.pop(client_order_id)
         if latest is not closed:
             of_account[client_order_id] = latest

@@ -22,7 +22,6 @@ from raftbook.vocabulary.codes import (
     FEES_CHANGED,
     MASS_CANCELED,
     NONE,
-    ORDER_ACCEPTED,
     ORDER_FILLED,
     POSITION_SETTLED,
     STATUS_CHANGED,
@@ -153,7 +152,7 @@ class Observer:
         """Called once for each side of the trade that was just written."""
         raise NotImplementedError
 
-    def repeated(self, writer: EventWriter, order: Order) -> None:
+    def repeated(self, writer: EventWriter, kind: int, order: Order) -> None:
         raise NotImplementedError
 
     def refused(
@@ -409,11 +408,11 @@ class EventWriter:
         self._order_at = len(self._out)
         write_order(self._out, order)
 
-    def repeated(self, order: Order) -> None:
-        """Write `order_accepted` for a duplicate submission. It changes nothing, so it gets no sequence number."""
+    def repeated(self, kind: int, order: Order) -> None:
+        """Write the answer to a copy of an accepted order or replace. It changes nothing, so it has no sequence."""
         out = self._out
         self.event_count += 1
-        out.write(order.listing.heads[ORDER_ACCEPTED])
+        out.write(order.listing.heads[kind])
         out.append(NIL)
         out.write(self._place)
         self._tell_unchanged(order)
@@ -421,7 +420,7 @@ class EventWriter:
         out.append(TRUE)
         out.append(NIL)
         if self.observer is not None:
-            self.observer.repeated(self, order)
+            self.observer.repeated(self, kind, order)
 
     def traded(self, book: OrderBook, maker: Order, taker: Order, price: i64, quantity: i64, in_auction: bool) -> None:
         out = self._out
@@ -544,10 +543,16 @@ class EventWriter:
         self._refusal(kind, request, reason, detail, book, sequence, order, FALSE)
 
     def refused_again(
-        self, kind: int, request: EngineRequest, reason: Reason, detail: str | None, book: OrderBook | None
+        self,
+        kind: int,
+        request: EngineRequest,
+        reason: Reason,
+        detail: str | None,
+        book: OrderBook | None,
+        order: Order | bytes | None = None,
     ) -> None:
         """Write the refusal for a duplicate of a refused command. As in `repeated`, it gets no sequence number."""
-        self._refusal(kind, request, reason, detail, book, NONE, None, TRUE)
+        self._refusal(kind, request, reason, detail, book, NONE, order, TRUE)
 
     def _refusal(
         self,

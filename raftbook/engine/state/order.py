@@ -175,6 +175,16 @@ class Order:
         """Whether this stop has started to trail."""
         return self.tail is not None and "trailing_since" in self.tail.fields
 
+    @property
+    def is_lowered(self) -> bool:
+        """Whether the venue has lowered the order's quantity, from STOPS_LEVEL on."""
+        return self.entered is not None and self.entered.lowered_from != NONE
+
+    def note_lowered(self) -> None:
+        """Call this before the venue lowers the quantity."""
+        if not self.is_lowered:
+            self.keep_entered_terms().lowered_from = self.quantity
+
     def set_trailing_since(self, time: int | None) -> None:
         self.tail = tail_with(self.tail, {"trailing_since": time})
         self.renew_text()
@@ -258,10 +268,11 @@ class Order:
         """
         return self.terms() if self.entered is None else self.entered
 
-    def keep_entered_terms(self) -> None:
-        """Save the original terms, unless they are saved already. Call it before any term changes."""
+    def keep_entered_terms(self) -> Terms:
+        """Save the original terms, unless they are saved already, and return them. Call it before any term changes."""
         if self.entered is None:
             self.entered = self.terms()
+        return self.entered
 
     def renew_text(self) -> None:
         """Rebuild the cached encoding `text` from the fields."""
@@ -381,16 +392,32 @@ class OrderList:
     """A list of linked orders, such as an OCO pair: its live `orders`, sorted by id, and the funds they hold together.
 
     An order that has ended still knows its list, but the list forgets it. So no cycle of references remains.
+
+    A list that `is_legacy` follows the rules of feature level 8. In any other, `has_traded` says that the limit order
+    of its pair has traded.
     """
 
-    __slots__ = ("account", "entry_id", "exposure", "held_base", "held_quote", "list_id", "listing", "orders")
+    __slots__ = (
+        "account",
+        "entry_id",
+        "exposure",
+        "has_traded",
+        "held_base",
+        "held_quote",
+        "is_legacy",
+        "list_id",
+        "listing",
+        "orders",
+    )
 
-    def __init__(self, member: Order) -> None:
+    def __init__(self, member: Order, *, is_legacy: bool) -> None:
         """Create an empty list from the list fields of `member`. The order itself is not added."""
         self.account = member.account
         self.listing = member.listing
         self.list_id = number_in(member.tail, "list_id")
         self.entry_id = NONE if number_in(member.tail, "list_type") == OCO else self.list_id
+        self.is_legacy = is_legacy
+        self.has_traded = False
         self.orders: list[Order] = []
         self.held_base: i64 = 0
         self.held_quote: i64 = 0
@@ -399,6 +426,11 @@ class OrderList:
     def add(self, order: Order) -> None:
         order.order_list = self
         self.orders.append(order)
+
+    @property
+    def entry(self) -> Order | None:
+        """The entry order, while it is live."""
+        return self.orders[0] if self.orders and self.orders[0].order_id == self.entry_id else None
 
     def others(self, order: Order) -> list[Order]:
         return [other for other in self.orders if other is not order]
@@ -415,9 +447,21 @@ class OrderList:
 
         `changed` maps order ids to new terms, which are used instead of those orders' current terms.
         """
-        assert self.listing.settlement is not None, "the list is not backed by money"
+        settlement = self.listing.settlement
+        assert settlement is not None, "the list is not backed by money"
         entry, others = self.legs(changed)
-        return self.listing.settlement.needed_by_list(side, entry, others)
+        needed = settlement.needed_by_list(side, entry, others)
+        if self.is_legacy or entry is None or entry.side == side or not others or self.orders[0].filled_quantity == 0:
+            return needed
+        # Also hold the exits' share of the trades so far. It is not rounded to a lot, and grows no faster than what the
+        # entry order brings. Otherwise a trade could raise the hold by more than it brings, after a withdrawal.
+        filled: int = self.orders[0].filled_quantity
+        quantity: int = filled + entry.leaves
+        share = settlement.needed_by_list(side, None, others)
+        is_whole = others[0].leaves == self.listing.quantity_of_exits(entry.side, quantity, entry.fees)
+        if not (is_whole and settlement.pays_in_base(entry.side)):
+            share = -(-share * filled // quantity)
+        return max(needed, min(share, settlement.sure_to_bring(Leg(entry.side, entry.price, filled, entry.fees))))
 
     def legs(self, changed: dict[int, Leg]) -> tuple[Leg | None, list[Leg]]:
         """Returns the Leg of the entry order, or None if that is not live, and the Legs of the other live orders.

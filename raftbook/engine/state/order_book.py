@@ -198,7 +198,7 @@ class OrderBook:
     id; otherwise it is None.
 
     `inactive` has the exit orders of lists that are not activated yet, by order id. `due_lists` has the lists whose
-    entry order is filled, by list id, in the order of those fills.
+    exits are to start, by list id, in the order in which their entry orders ended.
 
     `place` is the book's number in the order of listing, from 0. It has a `calendar` if it has a schedule. During a
     volatility auction, `volatile_since` is the log time at which that began. From feature level 5 on, a halted book has

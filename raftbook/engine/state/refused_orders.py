@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Refused new orders, remembered so that no late copy of one is accepted.
+"""Refused new orders and replaces, remembered so that no late copy of one is accepted.
 
 A client sends an order again if its node failed or did not answer. Each copy is a submission of its own, and the log
 may have them in any order. Without a memory, a late copy could be accepted after the book has changed. The order would
@@ -8,7 +8,8 @@ nothing.
 
 A copy has the same account, client order id and content. The content is all fields except `not_after`, and 100.5 is the
 same price as 100.50. An order with other content under the same id is a new order, and is checked as one. A
-list is remembered as a whole, under the client order id of its first order.
+list is remembered as a whole, under the client order id of its first order. A replace is remembered only if it has a
+`replace_id`.
 
 **How long.** A refusal is remembered until log time passes the latest `not_after` of the copies that were answered. So
 a copy with a later `not_after` prolongs the memory. When the memory ends, all these copies are late, and log time never
@@ -46,13 +47,16 @@ from typing import TYPE_CHECKING, Protocol
 from sortedcontainers import SortedDict
 
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.commands import NewList, NewOrder
+from raftbook.vocabulary.commands import NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import MAX_INTEGER, with_lowest_terms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raftbook.vocabulary.types import Reason
+
+
+type Refusable = NewOrder | NewList | ReplaceOrder
 
 
 class RefusedOrder:
@@ -63,9 +67,7 @@ class RefusedOrder:
 
     __slots__ = ("content", "detail", "not_after", "number", "reason")
 
-    def __init__(
-        self, content: NewOrder | NewList, reason: Reason, detail: str | None, not_after: int, number: int
-    ) -> None:
+    def __init__(self, content: Refusable, reason: Reason, detail: str | None, not_after: int, number: int) -> None:
         self.content = content
         self.reason = reason
         self.detail = detail
@@ -92,7 +94,7 @@ class RefusedOrders:
         # Each account's refusals by number, oldest first.
         self.accounts: dict[str, OrderedDict[int, RefusedOrder]] = {}
         # The refusals by (account, client order id), and then by content. Every new order is looked up here.
-        self.by_id: dict[tuple[str, bytes], dict[NewOrder | NewList, RefusedOrder]] = {}
+        self.by_id: dict[tuple[str, bytes], dict[Refusable, RefusedOrder]] = {}
         # The refusals sorted by (not_after, number). Clients choose `not_after`, so an older one may expire later.
         self.by_expiry: SortedByExpiry = SortedDict()
         # The refusals sorted by (account, client order id, generation, number). So `forget_id` visits only those that
@@ -100,13 +102,13 @@ class RefusedOrders:
         self.by_generation = SortedDict()
         self.last_number = 0
 
-    def under_id(self, account_name: str, client_order_id: bytes) -> dict[NewOrder | NewList, RefusedOrder] | None:
+    def under_id(self, account_name: str, client_order_id: bytes) -> dict[Refusable, RefusedOrder] | None:
         """The account's refusals under this client order id, by their content; None if there are none. O(1)."""
         return self.by_id.get((account_name, client_order_id))
 
     def remember(
         self,
-        content: NewOrder | NewList,
+        content: Refusable,
         reason: Reason,
         detail: str | None,
         *,
@@ -120,7 +122,7 @@ class RefusedOrders:
             account = self.accounts[content.account] = OrderedDict()
         self.last_number += 1
         refused = RefusedOrder(content, reason, detail, not_after, self.last_number)
-        self.by_id.setdefault(_id_of(content), {})[content] = refused
+        self.by_id.setdefault(id_of(content), {})[content] = refused
         account[refused.number] = refused
         self.by_expiry[not_after, refused.number] = refused
         self.by_generation[_place(refused)] = refused
@@ -143,7 +145,7 @@ class RefusedOrders:
         """
         if self.under_id(account_name, client_order_id) is None:
             return 0
-        first = account_name, client_order_id.decode()
+        first = account_name, client_order_id
         places = list(self.by_generation.irange(first, (*first, generation, MAX_INTEGER)))
         for place in places:
             self.forget(self.by_generation[place])
@@ -160,7 +162,7 @@ class RefusedOrders:
     def forget(self, refused: RefusedOrder) -> None:
         content = refused.content
         account = self.accounts[content.account]
-        key = _id_of(content)
+        key = id_of(content)
         under_id = self.by_id[key]
         del under_id[content]
         if not under_id:
@@ -177,24 +179,34 @@ class RefusedOrders:
             yield from account.values()
 
 
-def _id_of(content: NewOrder | NewList) -> tuple[str, bytes]:
-    """The key in `RefusedOrders.by_id`."""
-    return content.account, first_order(content).client_order_id.encode()
+def id_of(content: Refusable) -> tuple[str, bytes]:
+    """The key in `RefusedOrders.by_id`. That of a replace begins with a space, which no client order id has."""
+    name = f" {content.replace_id}" if isinstance(content, ReplaceOrder) else orders_of(content)[0].client_order_id
+    return content.account, name.encode()
 
 
-def _place(refused: RefusedOrder) -> tuple[str, str, int, int]:
-    order = first_order(refused.content)
-    return order.account, order.client_order_id, order.generation or NONE, refused.number
+def _place(refused: RefusedOrder) -> tuple[str, bytes, int, int]:
+    account, name = id_of(refused.content)
+    return account, name, generation_of(refused.content), refused.number
 
 
-def first_order(content: NewOrder | NewList) -> NewOrder:
-    return content.orders[0] if isinstance(content, NewList) else content
+def generation_of(content: Refusable) -> int:
+    return NONE if isinstance(content, ReplaceOrder) else orders_of(content)[0].generation or NONE
 
 
-def content_of(command: NewOrder | NewList) -> NewOrder | NewList:
+def orders_of(content: Refusable) -> tuple[NewOrder, ...]:
+    if isinstance(content, ReplaceOrder):
+        return ()
+    return content.orders if isinstance(content, NewList) else (content,)
+
+
+def content_of(command: Refusable) -> Refusable:
     """Normalize a command, so that its copies compare equal: no `not_after`, and numbers in lowest terms. O(1)."""
     if isinstance(command, NewList):
-        return command._replace(orders=tuple([_content_of(order) for order in command.orders]), not_after=None)
+        orders = tuple([_content_of(order) for order in command.orders])
+        return command._replace(orders=orders, not_after=None, legacy_rules=None)
+    if isinstance(command, ReplaceOrder):
+        return ReplaceOrder._make(with_lowest_terms(command._replace(not_after=None)))
     return _content_of(command)
 
 

@@ -8,6 +8,7 @@
     cancel order   86 01 02  account order_id client_order_id not_after
     replace order  88 01 04  account order_id client_order_id price quantity not_after
                    8b 01 04  … stop_price display_quantity expire_time
+                   8c 01 04  … replace_id
 
 These forms are frozen. A longer new order has a tail (vocabulary/commands.py), which the general decoder reads.
 
@@ -85,6 +86,8 @@ _SPENDING_ORDER: Final = ARRAY + 2 + 15
 _CANCEL: Final = ARRAY + 2 + 4
 _SHORT_REPLACE: Final = ARRAY + 2 + 6
 _LONG_REPLACE: Final = ARRAY + 2 + 9
+_REPLACE_WITH_ID: Final = ARRAY + 2 + 10
+_REPLACE_ID_LEVEL: Final[i64] = FIELD_COUNTS[ReplaceOrder][10]
 _SPEND_LEVEL: Final[i64] = FIELD_COUNTS[NewOrder][FROZEN_FIELDS]
 
 _MOST_NAMES: Final = 10_000
@@ -131,6 +134,7 @@ class EngineRequest(OrderRequest):
         "has_later_terms",
         "implied_quantity",
         "is_exit",
+        "is_legacy",
         "known_account",
         "known_order",
         "least_price",
@@ -146,7 +150,9 @@ class EngineRequest(OrderRequest):
         "quantity",
         "quantity_decimals",
         "raw",
+        "reference_price",
         "registry",
+        "replace_id",
         "spend",
         "spend_decimals",
         "stop_price",
@@ -154,7 +160,7 @@ class EngineRequest(OrderRequest):
         "terms",
     )
 
-    def __init__(self, catalog: Catalog, registry: OrderRegistry, level: FeatureLevel) -> None:
+    def __init__(self, catalog: Catalog, registry: OrderRegistry, level: FeatureLevel) -> None:  # noqa: PLR0915
         super().__init__()
         self._catalog = catalog
         self.registry = registry
@@ -185,7 +191,7 @@ class EngineRequest(OrderRequest):
         self.quantity: i64 = NONE
         self.quantity_decimals: i64 = 0
         self.has_later_terms = False
-        """Whether any rare field may be set: stop price, display quantity, expire time, `spend` or a tail."""
+        """Whether a rare field may be set: any after `not_after` in a new order or a replace."""
         self.stop_price: i64 = NONE
         self.stop_price_decimals: i64 = 0
         self.display_quantity: i64 = NONE
@@ -194,6 +200,7 @@ class EngineRequest(OrderRequest):
         self.spend: i64 = NONE
         """The amount of money to spend. If it is set, `quantity` is NONE."""
         self.spend_decimals: i64 = 0
+        self.replace_id: bytes | None = None
         self.not_after: i64 = NONE
         self.number_decimals: i64 = 0
         """The decimals of the number that was read last."""
@@ -205,6 +212,9 @@ class EngineRequest(OrderRequest):
         self.is_exit = False
         self.implied_quantity: i64 = NONE
         """The quantity that an exit gets if it names none."""
+        self.reference_price: i64 = NONE
+        """The least price from which an exit that buys counts its highest price, if it has no stop price."""
+        self.is_legacy = False
 
     def of_order(self, order: NewOrder) -> EngineRequest:
         """Create a separate EngineRequest for `order`, whose fields must have the right types."""
@@ -242,7 +252,10 @@ class EngineRequest(OrderRequest):
             at = self._read_new_order(raw, begin + 3, form)
         elif number == CANCEL_ORDER and form == _CANCEL:
             at = self._read_not_after(raw, self._read_order_name(raw, begin + 3))
-        elif number == REPLACE_ORDER and form in (_SHORT_REPLACE, _LONG_REPLACE):
+        elif number == REPLACE_ORDER and (
+            form in (_SHORT_REPLACE, _LONG_REPLACE)
+            or (form == _REPLACE_WITH_ID and self.level.number >= _REPLACE_ID_LEVEL)
+        ):
             at = self._read_replace_order(raw, begin + 3, form)
         else:
             return self._read_other_form()
@@ -352,11 +365,18 @@ class EngineRequest(OrderRequest):
         self.quantity = self._number(raw, self.at, 0)
         self.quantity_decimals = self.number_decimals
         at = self._read_not_after(raw, self.at)
+        if form == _SHORT_REPLACE:
+            return at
+        at = self._read_later_terms(raw, at, 0)
         if form == _LONG_REPLACE:
-            at = self._read_later_terms(raw, at, 0)
             if self._has_no_later_terms():
                 raise ValueError("the long form of a replace without later fields")
-        return at
+            return at
+        end: i64 = at + size_of_string(raw, at, TEXT)
+        self.replace_id = replace_id = raw[at + HEAD_SIZES[raw[at]] : end]
+        if not CLIENT_ORDER_IDS.allows(replace_id):
+            raise ValueError("not a valid replace id")
+        return end
 
     def _read_order_name(self, raw: bytes, at: i64) -> i64:
         """Read the account and either an order id or a client order id, and look the order up as `known_order`."""
@@ -388,6 +408,7 @@ class EngineRequest(OrderRequest):
         self.stop_price = self.display_quantity = self.expire_time = self.self_trade_prevention = self.spend = NONE
         self.terms.stop_price = self.terms.display_quantity = self.terms.spend = NONE
         self.tail = None
+        self.replace_id = None
         self.terms.entered = None
 
     def _has_no_later_terms(self) -> bool:

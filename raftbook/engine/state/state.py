@@ -30,6 +30,7 @@ from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_r
 from raftbook.vocabulary.types import (
     MAX_INTEGER,
     NO_WORK_LIMITS,
+    RETRIES_LEVEL,
     TAPE_LEVEL,
     TRANSFER_LIMIT_LEVEL,
     TRANSFERS_KEPT_NS,
@@ -385,6 +386,7 @@ class State:
         self._level.number = level
         if level > 1:
             self.registry.closed.share()
+        self.registry.closed.has_table = level >= RETRIES_LEVEL
         if level >= TRANSFER_LIMIT_LEVEL:
             self.funds.share(self.writer.time, self.registry.closed.kept)
         if level >= VENUE_LEVEL:

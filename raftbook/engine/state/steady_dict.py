@@ -83,7 +83,10 @@ class SteadyDict[K, V]:
         return bool(self._newest) or bool(self._older)
 
     def __len__(self) -> int:
-        return len(self._newest) + sum([len(part) for part in self._older])
+        length = len(self._newest)
+        for part in self._older:
+            length += len(part)
+        return length
 
     def __iter__(self) -> Iterator[K]:
         return chain(*self._older, self._newest)

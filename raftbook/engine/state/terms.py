@@ -97,9 +97,23 @@ class Terms:
     If the order was entered with `spend` (in units of the quote asset), `quantity` is computed from that. If the engine
     has computed any term of a new order, `entered` keeps the terms as the client sent them. `entered.cut_short` is the
     reason why an order with `spend` or `proceeds` cannot trade that whole amount.
+
+    The terms in `entered` also keep an order's past. `lowered_from` is NONE until the venue lowers the order. Then it
+    is the quantity that the order's owner last gave it. `replaces` identifies its last replaces (replace_commands.py).
     """
 
-    __slots__ = ("cut_short", "display_quantity", "entered", "expire_time", "price", "quantity", "spend", "stop_price")
+    __slots__ = (
+        "cut_short",
+        "display_quantity",
+        "entered",
+        "expire_time",
+        "lowered_from",
+        "price",
+        "quantity",
+        "replaces",
+        "spend",
+        "stop_price",
+    )
 
     def __init__(self, price: i64, quantity: i64, stop_price: i64, display_quantity: i64, expire_time: i64) -> None:
         self.price = price
@@ -110,6 +124,8 @@ class Terms:
         self.spend: i64 = NONE
         self.entered: Terms | None = None
         self.cut_short: Reason | None = None
+        self.lowered_from: i64 = NONE
+        self.replaces: bytes | None = None
 
     def keep_as_entered(self) -> Terms:
         """Save a copy of these terms as `entered`, once, and return it. Call it before the engine sets a term."""
@@ -127,7 +143,7 @@ class Terms:
             or_none(self.display_quantity),
             or_none(self.expire_time),
         ]
-        return values if self.spend == NONE else [*values, self.spend]
+        return values + without_unset([or_none(self.spend), or_none(self.lowered_from), self.replaces], 0)
 
     def differs_in_quantity_alone(self, other: Terms) -> bool:
         """Whether the terms are equal, ignoring the quantity."""
@@ -172,8 +188,9 @@ def terms_of(row: OrderRow | TermsRow) -> Terms:
         _or_missing(row.display_quantity),
         _or_missing(row.expire_time),
     )
-    if isinstance(row, TermsRow) and row.spend is not None:
-        terms.spend = row.spend
+    if isinstance(row, TermsRow):
+        terms.spend, terms.lowered_from = _or_missing(row.spend), _or_missing(row.lowered_from)
+        terms.replaces = row.replaces
     return terms
 
 

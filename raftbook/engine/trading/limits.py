@@ -45,16 +45,14 @@ def band_around(last_price: int, band: int) -> tuple[int, int]:
     return lowest, last_price * (HUNDRED_PERCENT + band) // HUNDRED_PERCENT
 
 
-def price_of_buying_stop(book: OrderBook, stop_price: int, trailing_percent: int) -> int:
-    """The limit price of a buy `stop`.
+def price_of_buying_stop(book: OrderBook, start: int, trailing_percent: int) -> int:
+    """The limit price of a buy `stop`: `start` plus the protection and the trailing percent, which may be NONE.
 
-    It is the stop price, or else the last price, plus the protection and the trailing percent. `stop_price` and
-    `trailing_percent` may be NONE. The result may exceed 64 bits.
+    The result may exceed 64 bits.
     """
     instrument = book.instrument
     percent = (instrument.market_protection or _STOP_PROTECTION) + max(0, trailing_percent)
-    last_price: int = book.last_trade
-    _, highest = band_around(last_price if stop_price == NONE else stop_price, percent)
+    _, highest = band_around(start, percent)
     return highest // instrument.tick_size * instrument.tick_size
 
 
@@ -85,16 +83,16 @@ def set_reach(price: i64, side: i64, book: OrderBook) -> i64:
     return limit_rank
 
 
-def beyond_limits(book: OrderBook, price: int, quantity: int, banded: bool) -> Refusal | None:
-    """Check the instrument's quantity and notional limits, and with `banded` its price band. None if all pass. O(1)."""
+def beyond_limits(book: OrderBook, price: int, quantity: int, banded: bool, has_least: bool) -> Refusal | None:
+    """Check the instrument's largest size, with `has_least` its least size, and with `banded` its price band. O(1)."""
     instrument = book.instrument
-    if instrument.min_quantity is not None and quantity < instrument.min_quantity:
+    if has_least and instrument.min_quantity is not None and quantity < instrument.min_quantity:
         return _QUANTITY_TOO_SMALL
     if instrument.max_quantity is not None and quantity > instrument.max_quantity:
         return _QUANTITY_TOO_LARGE
     if price == NONE:
         return None
-    if instrument.min_notional is not None and 0 < price * quantity < instrument.min_notional:
+    if has_least and instrument.min_notional is not None and 0 < price * quantity < instrument.min_notional:
         return _NOTIONAL_TOO_SMALL
     if instrument.max_notional is not None and price * quantity > instrument.max_notional:
         return _NOTIONAL_TOO_LARGE

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.registry import MergedGroups
 from raftbook.engine.trading.endings import end_order
+from raftbook.engine.trading.triggers import run_due_orders
 from raftbook.vocabulary.codes import CANCELED, EXPIRED
-from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.types import STOPS_LEVEL, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.account import OrderGroup
@@ -31,6 +32,13 @@ def cancel_groups(state: State, groups: list[OrderGroup], reason: Reason) -> int
         end_order(order, CANCELED, reason, state.live_books[order.symbol], registry, writer)
         writer.note_long_work()
     return writer.event_count - before
+
+
+def start_due_exits(state: State) -> None:
+    """Start the exits of the entry orders that have expired in this entry."""
+    if state.feature_level >= STOPS_LEVEL:
+        for book in sorted([book for book in state.writer.touched if book.due_lists], key=lambda book: book.place):
+            run_due_orders(book, state.registry, state.writer)
 
 
 def expire_orders(state: State, time: int) -> None:

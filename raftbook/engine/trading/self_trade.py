@@ -12,7 +12,7 @@ from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.state.order import Order
-from raftbook.engine.trading.endings import end_order, end_others
+from raftbook.engine.trading.endings import decrement, end_order
 from raftbook.vocabulary.codes import (
     AUCTION,
     BUY,
@@ -23,7 +23,6 @@ from raftbook.vocabulary.codes import (
     DECREMENT_AND_CANCEL,
     NONE,
     OPEN,
-    ORDER_RESTATED,
     SELL,
 )
 from raftbook.vocabulary.types import MAX_INTEGER, Reason
@@ -47,28 +46,19 @@ def prevent_self_trade(
     mode = taker.self_trade_prevention
     cancels_maker = mode in (CANCEL_OLDEST, CANCEL_BOTH)
     cancels_taker = mode in (CANCEL_NEWEST, CANCEL_BOTH)
-    decrement: i64 = 0
+    both: i64 = 0
     if mode == DECREMENT_AND_CANCEL:
-        decrement = min(taker.leaves_quantity, maker.leaves_quantity)
-        cancels_maker = maker.leaves_quantity == decrement
-        cancels_taker = taker.leaves_quantity == decrement
+        both = min(taker.leaves_quantity, maker.leaves_quantity)
+        cancels_maker = maker.leaves_quantity == both
+        cancels_taker = taker.leaves_quantity == both
     if cancels_maker:
         end_order(maker, CANCELED, _SELF_TRADE, book, registry, writer, taker.order_id)
-    elif decrement > 0:
-        assert maker.level is not None
-        maker.keep_entered_terms()
-        maker.level.reduce(maker, decrement)
-        maker.resize(maker.quantity - decrement, maker.display_quantity)
-        writer.order_event(ORDER_RESTATED, book, maker, _SELF_TRADE, taker.order_id)
-        end_others(maker, CANCELED, _SELF_TRADE, book, registry, writer, taker.order_id)
+    elif both > 0:
+        decrement(maker, both, taker.order_id, book, registry, writer)
     if cancels_taker:
         end_order(taker, CANCELED, _SELF_TRADE, book, registry, writer, maker.order_id)
-    elif decrement > 0:
-        taker.keep_entered_terms()
-        taker.leaves_quantity -= decrement
-        taker.resize(taker.quantity - decrement, taker.display_quantity)
-        writer.order_event(ORDER_RESTATED, book, taker, _SELF_TRADE, maker.order_id)
-        end_others(taker, CANCELED, _SELF_TRADE, book, registry, writer, maker.order_id)
+    elif both > 0:
+        decrement(taker, both, maker.order_id, book, registry, writer)
 
 
 def before_resting(order: Order, book: OrderBook, registry: OrderRegistry, writer: EventWriter) -> None:

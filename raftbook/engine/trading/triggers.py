@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """Triggers stop orders, and activates the exits of order lists.
 
-A stop watches the last trade price. When a command is finished, the lists whose entry orders are filled join a queue.
+A stop watches the last trade price. When a command is finished, the lists whose entry orders are done join a queue.
 The triggered (elected) stops join after them: first the stop whose stop price was passed furthest, with ties broken by
 arrival. Each queued order is then matched completely, in turn, as if it had just arrived. The stops and exits that its
 trades trigger join the back of the queue.

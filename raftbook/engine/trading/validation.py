@@ -11,7 +11,7 @@ the behavior, since the first that fails names the reason:
 4. an iceberg's displayed quantity against its total quantity;
 5. range: price times quantity, and the total quantity of its price level, fit 64 bits (`out_of_range`);
 6. the instrument's own limits (limits.py);
-7. `post_only`: it would trade now; `if_reached`: it would be triggered now;
+7. `post_only`: it would trade now; a stop: it would be triggered now;
 8. money: the account has enough free funds (`insufficient_funds`); then the limit on positions (`position_limit`).
    list_commands.py checks both for the orders of a list.
 
@@ -54,6 +54,7 @@ from raftbook.vocabulary.codes import (
     SELL,
     STOP,
     TRADING,
+    UNTRIGGERED,
 )
 from raftbook.vocabulary.events import SET_BY_ENGINE
 from raftbook.vocabulary.fields import alternatives
@@ -66,6 +67,7 @@ from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_PEAKS,
     ORDER_TYPES,
+    STOPS_LEVEL,
     UNSPENT_AMOUNT_LEVEL,
     Number,
     OrderType,
@@ -109,7 +111,7 @@ def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegi
             return refusal
     if request.order_type == STOP and request.side == BUY and book.listing.is_spot:
         terms.keep_as_entered()
-        refusal = _set_price_of_stop(terms, request.tail, book)
+        refusal = set_price_of_stop(terms, request.tail, book, request.reference_price)
         if refusal is not None:
             return refusal
     price, quantity = terms.price, terms.quantity
@@ -129,7 +131,7 @@ def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegi
             if level is not None and not level.has_room_for(quantity):
                 return _LEVEL_FULL
     if book.listing.is_limited:
-        refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price)
+        refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price, True)
         most = book.instrument.max_open_orders
         if refusal is None and most is not None and (may_wait or request.place != NONE):
             is_full = registry.in_book(request.account, book.symbol).count + max(0, request.place) >= most
@@ -142,8 +144,10 @@ def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegi
             return _TOO_MANY_TRAILING
     if request.post_only and meets_book_at_price and book.opposite_of(request.side).reaches(price):
         return _WOULD_TRADE
-    if request.tail is not None and _would_trigger(request, terms, book):
-        return _WOULD_TRIGGER
+    if row.is_stop and is_reached(trigger_of(request.order_type, request.side, request.tail), terms.stop_price, book):
+        has_new_rules = request.level.number >= STOPS_LEVEL
+        if _refuses_if_reached(request.tail, has_new_rules and not (request.is_exit or request.is_legacy)):
+            return _WOULD_TRIGGER if has_new_rules else _WOULD_TRIGGER_AT_LEVEL_8
     settlement = book.listing.settlement
     if settlement is not None and request.place == NONE:
         refusal = _lack_of_funds(request, book, terms, settlement)
@@ -235,7 +239,7 @@ def _set_quantity(request: EngineRequest, book: OrderBook, terms: Terms) -> Refu
     if request.is_exit:
         terms.keep_as_entered()
         terms.quantity = request.implied_quantity
-        return _NO_LOT_FOR_EXIT if terms.quantity == 0 else None
+        return NO_LOT_FOR_EXIT if terms.quantity == 0 else None
     settlement = book.listing.settlement
     assert settlement is not None, "an instrument without assets has no orders for an amount"
     buys = request.side == BUY
@@ -278,22 +282,34 @@ def _set_quantity(request: EngineRequest, book: OrderBook, terms: Terms) -> Refu
     return None
 
 
-def _set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook) -> Refusal | None:
-    """Give a buy `stop` in a spot instrument a limit price, so that its funds can be held. Refuses an overflow."""
-    price = price_of_buying_stop(book, terms.stop_price, NONE if tail is None else tail.trailing_percent)
+def set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook, reference_price: int) -> Refusal | None:
+    """Give a buy `stop` in a spot instrument a limit price, so that its funds can be held. Refuses an overflow.
+
+    Without a stop price, it counts from the last trade, or from `reference_price` if that is higher.
+    """
+    start: int = terms.stop_price
+    if start == NONE:
+        start = max(book.last_trade, reference_price)
+    price = price_of_buying_stop(book, start, NONE if tail is None else tail.trailing_percent)
     if price > MAX_INTEGER:
         return Refusal(Reason.OUT_OF_RANGE, "the most that this stop may pay does not fit 64 bits")
     terms.price = price
     return None
 
 
-def _would_trigger(request: EngineRequest, terms: Terms, book: OrderBook) -> bool:
-    """Whether the stop has `if_reached=refuse`, and the last trade has already reached its stop price."""
-    if number_in(request.tail, "if_reached") != REFUSE or book.last_trade == NONE:
+def is_reached(trigger: i64, stop_price: i64, book: OrderBook) -> bool:
+    """Whether there is a stop price, and the last trade has reached it."""
+    if NONE in (stop_price, book.last_trade):
         return False
-    if trigger_of(request.order_type, request.side, request.tail) == ABOVE:
-        return book.last_trade >= terms.stop_price
-    return book.last_trade <= terms.stop_price
+    return book.last_trade >= stop_price if trigger == ABOVE else book.last_trade <= stop_price
+
+
+def _refuses_if_reached(tail: Tail | None, by_default: bool) -> bool:
+    """Whether a stop is refused if its stop price is reached. The default exempts a stop that only starts to trail."""
+    named = number_in(tail, "if_reached")
+    if named != NONE:
+        return named == REFUSE
+    return by_default and (tail is None or tail.trailing_percent == NONE)
 
 
 def _lack_of_funds(request: EngineRequest, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
@@ -344,20 +360,59 @@ def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i
         terms.display_quantity = NONE if changed.display_quantity == 0 else changed.display_quantity
     if changed.expire_time != NONE:
         terms.expire_time = changed.expire_time
+    if terms.quantity > order.quantity and _repeats_old_quantity(order, terms):
+        terms.quantity = order.quantity
     if terms.quantity <= order.filled_quantity:
         return terms
     refusal = None
     if changed.stop_price != NONE and order.order_type == STOP and order.price != NONE:
-        refusal = _set_price_of_stop(terms, order.tail, book)
-    refusal = refusal or refusal_of_change(order, terms, book, names_peak=request.display_quantity != NONE)
+        refusal = set_price_of_stop(terms, order.tail, book, NONE)
+    would_trigger = (
+        terms.stop_price != order.stop_price
+        and order.status == UNTRIGGERED
+        and request.level.number >= STOPS_LEVEL
+        and (order.order_list is None or not order.order_list.is_legacy)
+        and is_reached(order.trigger, terms.stop_price, book)
+        and _refuses_if_reached(order.tail, True)
+    )
+    refusal = refusal or refusal_of_change(
+        order,
+        terms,
+        book,
+        has_least=not order.is_lowered,
+        names_peak=request.display_quantity != NONE,
+        would_trigger=would_trigger,
+    )
     return terms if refusal is None else refusal
 
 
-def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_peak: bool) -> Refusal | None:
+def _repeats_old_quantity(order: Order, terms: Terms) -> bool:
+    """Whether a replace would undo what the venue has done to an order of a list (rule 74).
+
+    FIX repeats the old quantity when it moves an order. With that quantity, an exit would sell more than was bought.
+    """
+    order_list = order.order_list
+    if order_list is None or order_list.is_legacy or order.order_id == order_list.entry_id:
+        return False
+    if order_list.has_traded and row_of(order.order_type).is_stop:
+        return True
+    moves = terms.price != order.price or terms.stop_price != order.stop_price
+    return moves and terms.quantity == order.entered_terms().lowered_from
+
+
+def refusal_of_change(
+    order: Order,
+    terms: Terms,
+    book: OrderBook,
+    *,
+    has_least: bool,
+    names_peak: bool = False,
+    would_trigger: bool = False,
+) -> Refusal | None:
     """Check a live order's new `terms` against ranges, limits and funds. Returns a refusal or None.
 
     The caller must have checked the terms against the tick and lot size. Funds are not checked for an order in a list.
-    `names_peak` says whether the command sets `display_quantity`.
+    `has_least` says whether the least size applies, and `names_peak` whether the command sets `display_quantity`.
     """
     refusal = None
     if terms.display_quantity != NONE:
@@ -366,9 +421,11 @@ def refusal_of_change(order: Order, terms: Terms, book: OrderBook, *, names_peak
         refusal = _range_refusal_of_replace(terms, order, book)
     meets_book = book.phase == TRADING and order.status == OPEN
     if refusal is None and book.listing.is_limited:
-        refusal = beyond_limits(book, terms.price, terms.quantity, meets_book and terms.price != order.price)
+        refusal = beyond_limits(book, terms.price, terms.quantity, meets_book and terms.price != order.price, has_least)
     if refusal is None and order.post_only and meets_book and terms.price != NONE:
         refusal = _WOULD_TRADE if book.opposite_of(order.side).reaches(terms.price) else None
+    if refusal is None and would_trigger:
+        refusal = _WOULD_TRIGGER
     settlement = book.listing.settlement
     if refusal is None and settlement is not None and order.order_list is None:
         fees = settlement.fees_of(order.account.name)
@@ -546,6 +603,11 @@ _WOULD_TRADE: Final = Refusal(
 
 
 _WOULD_TRIGGER: Final = Refusal(
+    Reason.WOULD_TRIGGER,
+    "the last trade has reached stop_price, so the stop would run at once; check stop_price and trigger, or enter the "
+    "stop with if_reached trigger",
+)
+_WOULD_TRIGGER_AT_LEVEL_8: Final = Refusal(
     Reason.WOULD_TRIGGER, "the last trade has reached stop_price already; enter another one, or drop if_reached"
 )
 _AMOUNT_IN_CONTRACT: Final = _invalid("an order in a contract cannot have spend or proceeds; give it a quantity")
@@ -559,7 +621,7 @@ _ONE_LOT_BRINGS_MORE: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "one lot brings
 _SELLS_MORE_THAN_FREE: Final = Refusal(
     Reason.INSUFFICIENT_FUNDS, "the order would sell more than is free; lower proceeds, or give it a quantity"
 )
-_NO_LOT_FOR_EXIT: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "after its fee, the entry brings less than one lot")
+NO_LOT_FOR_EXIT: Final = Refusal(Reason.QUANTITY_TOO_SMALL, "after its fee, the entry brings less than one lot")
 
 
 def _label(order_type: int) -> str:
@@ -627,7 +689,7 @@ def _shape_of_stop(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -
     if not row.has_price and request.side == BUY and book.listing.is_spot:
         if request.level.number < BUYING_STOPS_LEVEL:
             return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
-        if request.stop_price == NONE and book.last_trade == NONE:
+        if request.stop_price == NONE and book.last_trade == NONE and request.reference_price == NONE:
             return _invalid("before the first trade, nobody knows what this stop would cost; give it a stop_price")
     if request.time_in_force == FOK:
         return _invalid("a stop cannot be fok; enter it as ioc, which trades what it can when it is elected")

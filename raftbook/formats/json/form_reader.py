@@ -172,7 +172,7 @@ def _complete_order(values: list[Any], generate_client_order_id: Callable[[], st
 
 def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str] | None, reader: _FormReader) -> None:
     """Fills in defaults, and reads the orders. `values` are in the order of the fields of NewList."""
-    symbol, account, name, list_type, items, not_after = values
+    symbol, account, name, list_type, items = values[:5]
     if name is None:
         if generate_client_order_id is None:
             raise invalid("client_list_id", "missing", expected_of("client_list_id") or "")
@@ -187,7 +187,7 @@ def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str
             orders.append(_order_of_list(reader, item, defaults, is_exit=place > 0 and list_type is not ListType.OCO))
         except InvalidCommandError as error:
             raise of_list_order(place, error) from error
-    values[:] = [symbol, account, name, list_type, tuple(orders), not_after]
+    values[:5] = [symbol, account, name, list_type, tuple(orders)]
 
 
 def id_in_list(client_list_id: str, place: int) -> str:

@@ -15,9 +15,10 @@ the number of their kind.
 | `fill_corrected` | one side of a trade was busted |
 | `[ACCEPTED, nil, order id, log index, time]` | the first order that this log entry accepted |
 | `order_replaced`, `order_triggered`, `order_activated` | an order changed |
+| `order_restated` | an order of a list was lowered, since another order of it traded or ended |
 | PreventedMatch | a self-trade was prevented; stored before the cancellation of either order |
 
-The last two rows are the *changes*. They are stored from feature level CHANGES_LEVEL on, so that all nodes agree.
+The last three rows are the *changes*. They are stored from feature level CHANGES_LEVEL on, so that all nodes agree.
 A node asks peers only for entries that its own state includes, so it never receives an item too new for its release.
 """
 
@@ -31,14 +32,22 @@ import msgspec
 from msgspec import Struct
 
 from raftbook.records.balance_changes import Payment
-from raftbook.vocabulary.codes import FILL_CORRECTED, MONEY_MOVED, POSITION_SETTLED, TRANSFERRED
+from raftbook.vocabulary.codes import (
+    FILL_CORRECTED,
+    MONEY_MOVED,
+    ORDER_ACTIVATED,
+    ORDER_REPLACED,
+    ORDER_RESTATED,
+    ORDER_TRIGGERED,
+    POSITION_SETTLED,
+    TRANSFERRED,
+)
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import (
     Event,
     FillCorrection,
     MovementEvent,
     OrderEvent,
-    OrderState,
     PositionEvent,
     TransferEvent,
 )
@@ -48,6 +57,7 @@ ACCEPTED: Final = 126
 PREVENTED: Final = 125
 LOST: Final = 124
 """The kind of the dummy item that replaces the content of a damaged block (blocks.py)."""
+ORDER_CHANGES: Final = (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED, ORDER_RESTATED)
 CHANGES_LEVEL: Final = 4
 """The feature level from which order changes and prevented matches are stored."""
 
@@ -186,8 +196,8 @@ def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
         if event.kind not in (EventKind.ORDER_CANCELED, EventKind.ORDER_RESTATED):
             arrivals[own_id] = event
         elif event.reason is Reason.SELF_TRADE and other_id is not None:
-            if losses and _is_in_list_with(event.order, losses[-1][2].order):
-                continue  # This order was canceled only because its order list ended.
+            if losses and _follows(event, losses[-1][2], arrivals.get(own_id)):
+                continue
             # The taker is the order that arrived last, and it must have arrived in this log entry.
             known = (arrivals[order_id] for order_id in (own_id, other_id) if order_id in arrivals)
             taker = max(known, key=lambda arrival: arrival.sequence or 0, default=None)
@@ -199,8 +209,13 @@ def prevented_matches(events: Iterable[Event]) -> list[PreventedMatch]:
     ]
 
 
-def _is_in_list_with(order: OrderState, other: OrderState) -> bool:
-    return order.list_id is not None and order.list_id == other.list_id and order.order_id != other.order_id
+def _follows(event: OrderEvent, loss: OrderEvent, arrival: OrderEvent | None) -> bool:
+    """Whether the order was canceled or lowered only because of `loss`, which hit another order of its list."""
+    order, other = event.order, loss.order
+    is_in_list = order.list_id is not None and order.list_id == other.list_id and order.order_id != other.order_id
+    # An exit or a stop may outlast the loss. When it arrives later, it can have a match of its own.
+    has_arrived = arrival is not None and (arrival.sequence or 0) > (loss.sequence or 0)
+    return is_in_list and not has_arrived
 
 
 def _match(taker: OrderEvent, maker_id: int, events: list[OrderEvent]) -> PreventedMatch:

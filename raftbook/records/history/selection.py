@@ -15,6 +15,7 @@ from msgspec import DecodeError
 
 from raftbook.records.history.items import (
     ACCEPTED,
+    ORDER_CHANGES,
     decode_end,
     decode_end_id,
     decode_order_event,
@@ -28,23 +29,25 @@ from raftbook.vocabulary.codes import (
     MONEY_MOVED,
     NONE,
     ORDER_ACCEPTED,
-    ORDER_ACTIVATED,
     ORDER_CANCELED,
     ORDER_REPLACED,
-    ORDER_TRIGGERED,
+    ORDER_RESTATED,
     POSITION_SETTLED,
     TRADE,
     TRANSFERRED,
 )
 from raftbook.vocabulary.event_bytes import (
+    TRUE,
     array_head,
     begins_list,
     borders_of,
     decode_trade,
     encode_plain,
+    field_at,
     kind_at,
     kind_of,
     split_events,
+    text_at,
 )
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, TransferEvent, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
@@ -60,6 +63,9 @@ _ORDER: Final[i64] = place_of(OrderEvent, "order")
 """The position of the field `order`, which is the same in OrderEvent and OrderFilled."""
 _ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
 _DUPLICATE: Final[i64] = place_of(TransferEvent, "duplicate")
+_REASON: Final[i64] = place_of(OrderEvent, "reason")
+_NOT_STORED: Final = [reason.encode() for reason in (Reason.ICEBERG_REFRESH, Reason.TRAILING, Reason.SELF_TRADE)]
+"""The reasons of an `order_restated` that is not stored. For self-trade prevention, a PreventedMatch is."""
 _SELF_TRADE: Final = encode_plain(Reason.SELF_TRADE)
 
 
@@ -125,6 +131,13 @@ def _is_duplicate_transfer(raw: bytes, begin: i64) -> bool:
     return cursor.flag(_DUPLICATE)
 
 
+def _is_change(event: bytes, kind: i64) -> bool:
+    """Whether the history stores this event, whose kind is among ORDER_CHANGES."""
+    if kind == ORDER_REPLACED:
+        return event[field_at(event, _REASON) + 1] != TRUE  # `duplicate` follows the reason, which is nil.
+    return kind != ORDER_RESTATED or text_at(event, field_at(event, _REASON)) not in _NOT_STORED
+
+
 def _order_events(events: bytes, count: int) -> list[OrderEvent]:
     return [decode_order_event(raw) for raw in split_events(events, count) if EVENT_CLASSES[kind_of(raw)] is OrderEvent]
 
@@ -180,7 +193,7 @@ def items_of(
         elif (
             kind in (POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
             or (kind == TRANSFERRED and not _is_duplicate_transfer(events, begin))
-            or (has_changes and kind in (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED))
+            or (has_changes and kind in ORDER_CHANGES and _is_change(events[begin:end], kind))
         ):
             items.append(events[begin:end])
         begin = end

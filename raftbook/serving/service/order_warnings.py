@@ -9,16 +9,19 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple, cast
 
 from raftbook.engine.exchange import Exchange
-from raftbook.formats.json.numbers import price_text
+from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.vocabulary.commands import NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import OrderEvent, OrderState, Rejection, Trade
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import (
     HUNDRED_PERCENT,
+    LIVE_STATUSES,
     PERCENT_DECIMALS,
+    RETRIES_LEVEL,
     EventKind,
     ListType,
+    Number,
     OrderStatus,
     OrderType,
     Reason,
@@ -38,6 +41,25 @@ def warning_of_orders(exchange: Exchange, execution: Execution) -> str | None:
         refusal = execution.events[-1]
         lines = _of_refusal(exchange, refusal) if isinstance(refusal, Rejection) else ()
     return "\n".join(lines) or None
+
+
+def warning_of_replace(exchange: Exchange, command: ReplaceOrder, execution: Execution) -> str | None:
+    """Warns if an accepted replace has not done all that it asked for."""
+    if command.replace_id is not None and exchange.feature_level < RETRIES_LEVEL:
+        return (
+            f"the Idempotency-Key protects a replace only from feature level {RETRIES_LEVEL} on, so a retry would run "
+            "this one again; read the order before you retry, and ask the operator for `raftbook cluster upgrade`"
+        )
+    event = next(execution.each_event()) if command.quantity is not None and execution.is_about_list else None
+    if command.quantity is None or not isinstance(event, OrderEvent) or event.duplicate:
+        return None
+    order, decimals = event.order, exchange.instruments[event.symbol].quantity_decimals
+    if order.quantity >= (command.quantity.to_units(decimals) or 0):
+        return None
+    return (
+        f"{order.client_order_id} keeps the quantity {number_text(Number(order.quantity, decimals))}, to which the "
+        "exchange has lowered it; a higher one could trade more than is left to protect"
+    )
 
 
 def _list_of(exchange: Exchange, order: OrderState | None) -> list[OrderState]:
@@ -114,7 +136,7 @@ def _of_list(exchange: Exchange, execution: Execution) -> Sequence[str]:
 
 def _price_of_entry(entry: OrderState, execution: Execution) -> int | None:
     """Returns the price at which the opening order of a list was filled or is expected to fill, or None if unknown."""
-    if entry.status == OrderStatus.FILLED:
+    if entry.status not in LIVE_STATUSES:
         for event in reversed(execution.events):
             if isinstance(event, Trade) and entry.order_id in (event.maker_order_id, event.taker_order_id):
                 return event.price

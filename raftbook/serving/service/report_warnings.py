@@ -19,7 +19,7 @@ from raftbook.queries import State
 from raftbook.queries.adjustments import warning_of_dividends
 from raftbook.queries.listings import live_symbols, other_spellings
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.order_warnings import warning_of_orders
+from raftbook.serving.service.order_warnings import warning_of_orders, warning_of_replace
 from raftbook.serving.service.reads import Reads
 from raftbook.time_zones import has_other_offsets, warning_of_days
 from raftbook.vocabulary.codes import ADJUSTMENT_MADE, NONE
@@ -34,6 +34,7 @@ from raftbook.vocabulary.commands import (
     CorrectTrade,
     Deposit,
     PayDividend,
+    ReplaceOrder,
     SetAccountLimits,
     SetAccountStatus,
     SetCredit,
@@ -201,6 +202,11 @@ class ReportWarnings:
                     warning = accounts.warning(name)
             if (execution.is_about_list or not execution.accepted) and not _is_cancel(command):
                 warning = warning or warning_of_orders(state.exchange, execution)
+            if execution.accepted and (type(command) is ReplaceOrder or execution.is_about_list):
+                decoded = command.decoded() if isinstance(command, EncodedOrder) else command
+                if isinstance(decoded, ReplaceOrder):
+                    lines = (warning_of_replace(state.exchange, decoded, execution), warning)
+                    warning = "\n".join(filter(None, lines)) or None
             if warning is not None:
                 found[place] = warning
         return found

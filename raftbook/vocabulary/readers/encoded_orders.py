@@ -140,9 +140,9 @@ _FORMS: Final = {
     (ARRAY + 2 + count) << 16 | COMMAND_VERSION << 8 | number: _Form(COMMAND_FIELDS[number], count, shorter)
     for number in map(COMMAND_CLASSES.index, ORDER_COMMANDS)
     for shorter, count in pairwise([0, *field_counts(COMMAND_CLASSES[number])])
-    if count < FROZEN_FIELDS
+    if count < FROZEN_FIELDS and COMMAND_FIELDS[number][count - 1].added is None
 }
-"""The forms, by their first three bytes. Orders with `spend` or later fields are omitted: they need more checks."""
+"""The forms, by their first three bytes. Those with `spend` or added fields are omitted: they need more checks."""
 
 
 def read_submission(raw: bytes) -> Command | EncodedOrder:

@@ -77,14 +77,14 @@ async def test_an_order_list_is_read_from_the_history_after_its_orders_are_evict
         pair,
         "alice oto ACME id=e [buy 1 @ 80, sell @ 120]",
         pair,
-        "bob buy 1 ACME @ 110 id=b",
+        "bob buy 5 ACME @ 110 id=b",
         "alice otoco ACME id=t [buy 1 @ 70, sell @ 120, sell stop=60]",
     ):
         node.execute(parse_command(line))
     exchange = node.state.exchange
     expected = [[exchange.order(order_id) for order_id in ids] for ids in ((1, 2), (3, 4), (6, 7, 8))]
     exchange.registry.closed.kept = 1
-    node.execute(*(parse_command(f"bob buy 1 ACME @ 1 ioc id=x{number}") for number in range(60)))
+    node.execute(*(parse_command(f"alice buy 1 ACME @ 1 ioc id=x{number}") for number in range(60)))
     assert exchange.order(2) is None
 
     lists = await find_lists(node, Find("lists", 10, ("alice",)))

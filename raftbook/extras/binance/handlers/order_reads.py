@@ -188,7 +188,7 @@ async def amendments(call: Call) -> list[Json]:
     for change in changes:
         if isinstance(change, PreventedMatch):
             decrement += change.quantity_of(values["orderId"])
-        elif change.kind is EventKind.ORDER_ACTIVATED:
+        elif change.kind in (EventKind.ORDER_ACTIVATED, EventKind.ORDER_RESTATED):
             quantity = change.order.quantity
         elif change.kind is EventKind.ORDER_REPLACED:
             before, quantity = quantity, change.order.quantity + decrement

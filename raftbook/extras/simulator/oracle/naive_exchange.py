@@ -57,6 +57,7 @@ from raftbook.extras.simulator.oracle.naive_sessions import NaiveSessions
 from raftbook.extras.simulator.oracle.naive_terms import (
     SIZES,
     from_floor,
+    judge_followers,
     judge_instrument,
     judge_limits,
     judge_list,
@@ -68,7 +69,7 @@ from raftbook.extras.simulator.oracle.naive_terms import (
 )
 from raftbook.vocabulary import commands, decode_command
 from raftbook.vocabulary.command_bytes import encode_logged, without_stamp
-from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList, NewOrder
+from raftbook.vocabulary.commands import Command, Entry, LoggedCommand, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.events import (
     AccountEvent,
     AccountLimitsEvent,
@@ -100,6 +101,8 @@ from raftbook.vocabulary.types import (
     TradingStatus,
 )
 
+type _Refusable = NewOrder | NewList | ReplaceOrder
+
 
 class NaiveExchange(FundedRecords):
     def __init__(
@@ -114,7 +117,7 @@ class NaiveExchange(FundedRecords):
         self._stamps: dict[int, list[Stamp]] = {}  # Each sender's accepted deduplication stamps.
         self.steps_taken: Counter[StepKind] = Counter()
         self._executed: set[tuple[str, int]] = set()  # The (origin, sequence) of every executed command.
-        self._refusals: list[tuple[NewOrder | NewList, Reason, int]] = []
+        self._refusals: list[tuple[_Refusable, Reason, int]] = []
         """Recently refused orders, oldest first, as (command, reason, time until which it is remembered)."""
 
     # The log.
@@ -167,6 +170,9 @@ class NaiveExchange(FundedRecords):
         over = sorted([refusal for refusal in self._refusals if refusal[2] < time], key=lambda refusal: refusal[2])
         for refusal in over[: self.work_limits.command_events if self.feature_level >= 5 else None]:
             self._refusals.remove(refusal)
+        old = [order for order, since in self.table.items() if time - since > 24 * 60 * 60 * 10**9]
+        for order in old[: self.work_limits.command_events]:
+            self.forget(order)
         for book in self.books.values():
             note_work(book)
         while (due := next_step(self)) is not None and due[0] <= time:
@@ -180,6 +186,8 @@ class NaiveExchange(FundedRecords):
         for book in self.books.values():
             book.stepped_until, book.had_work = time, False
         self._expire(time)
+        for book in self.books.values() if self.feature_level >= 9 else ():
+            run_queue(self, book)
         self._catch_up()
         self._end_left_over()
         self.sessions.forget_idle()
@@ -300,7 +308,14 @@ class NaiveExchange(FundedRecords):
         """Executes a command. Returns the order or the list of orders that it places or refers to, if any."""
         # Orders and transfers check `not_after` after their duplicate check, so a late resend gets the first answer.
         if not isinstance(
-            command, NewOrder | NewList | commands.Deposit | commands.Withdraw | commands.Transfer | commands.Malformed
+            command,
+            NewOrder
+            | NewList
+            | ReplaceOrder
+            | commands.Deposit
+            | commands.Withdraw
+            | commands.Transfer
+            | commands.Malformed,
         ):
             self._refuse_late(command)
         match command:
@@ -482,7 +497,7 @@ class NaiveExchange(FundedRecords):
         first, again = (content_of(order._replace(self_trade_prevention=None)) for order in (known.command, command))
         return again == first and mode is known.self_trade_prevention
 
-    def _refuse_again(self, command: NewOrder | NewList) -> None:
+    def _refuse_again(self, command: _Refusable) -> None:
         """Refuses a resent order again if it was refused before, until the `not_after` of all copies has passed."""
         for place, (refused, reason, last_moment) in enumerate(self._refusals):
             if _id_of(refused) == _id_of(command) and content_of(refused) == content_of(command):
@@ -492,7 +507,7 @@ class NaiveExchange(FundedRecords):
                 self._refusals[place] = (refused, reason, max(last_moment, command.not_after or 0))
                 raise RefusedError(reason, duplicate=True)
 
-    def _remember_refusal(self, command: NewOrder | NewList, reason: Reason) -> None:
+    def _remember_refusal(self, command: _Refusable, reason: Reason) -> None:
         if command.not_after is None:
             return
         self._refusals.append((command, reason, command.not_after))
@@ -519,28 +534,46 @@ class NaiveExchange(FundedRecords):
         self.cancel(order, Reason.REQUESTED)
         return order
 
-    def _replace_order(self, command: commands.ReplaceOrder) -> NaiveOrder:
+    def _replace_order(self, command: ReplaceOrder) -> NaiveOrder:
+        known, name = self.known(command.account, command.order_id, command.client_order_id), command.replace_id
+        terms = content_of(command._replace(order_id=None, client_order_id=None))
+        if name is not None and known is not None and name in dict(known.replaces):
+            refuse_unless(dict(known.replaces)[name] == terms, Reason.DUPLICATE_CLIENT_ORDER_ID)
+            self.tell_order(EventKind.ORDER_REPLACED, known, duplicate=True)
+            return known
+        self._refuse_again(command)
+        self._refuse_late(command)
+        try:
+            order, changes = self._judge_replace(command)
+        except RefusedError as refused:
+            if name is not None:
+                self._remember_refusal(command, refused.reason)
+            raise
+        if name is not None:
+            order.replaces = (*order.replaces, (name, terms))[-16:]
+        if not changes:
+            self.cancel(order, Reason.REPLACED_TO_ZERO)
+        start(self, [one for one, to_be in changes.items() if self._change(one, to_be)])
+        return order
+
+    def _judge_replace(self, command: ReplaceOrder) -> tuple[NaiveOrder, dict[NaiveOrder, NaiveOrder]]:
+        """Returns the named order, and a changed copy of each order that changes. Without any, the order ends."""
         self._refuse_blocked(command.account)
         order = self._live_order(command)
         refuse_unless(self.why_ending(order) is None, Reason.UNKNOWN_ORDER)
         wanted = judge_replaced_order(self, order, command)
         if wanted.quantity <= order.filled_quantity:
-            self.cancel(order, Reason.REPLACED_TO_ZERO)
-            return order
-        changes = {order: wanted}
-        if wanted.quantity != order.quantity:
-            for other in self.other_of_pair(order):
-                only_quantity = commands.ReplaceOrder(command.account, other.order_id, None, None, command.quantity)
-                changes[other] = judge_replaced_order(self, other, only_quantity)
+            return order, {}
+        changes = {order: wanted, **judge_followers(self, order, wanted)}
         self.money.refuse_without_funds(list(changes.values()))
         self.money.refuse_beyond_position(list(changes.values()))
         refuse_more_peaks(self, changes)
-        start(self, [one for one, to_be in changes.items() if self._change(one, to_be)])
-        return order
+        return order, changes
 
     def _change(self, order: NaiveOrder, wanted: NaiveOrder) -> bool:
         """Gives the order the terms of `wanted`. Returns whether it has lost its priority."""
-        order.fees = wanted.fees
+        order.fees, order.is_lowered = wanted.fees, wanted.is_lowered
+        order.given_quantity = order.given_quantity if wanted.quantity == order.quantity else wanted.quantity
         terms = (wanted.price, wanted.stop_price, wanted.display_quantity, wanted.expire_time)
         is_lower = terms == (order.price, order.stop_price, order.display_quantity, order.expire_time) and (
             wanted.quantity <= order.quantity
@@ -698,12 +731,12 @@ def _orders_of(command: NewOrder | NewList) -> tuple[NewOrder, ...]:
     return command.orders if isinstance(command, NewList) else (command,)
 
 
-def _id_of(command: NewOrder | NewList) -> tuple[str, str]:
-    return command.account, _orders_of(command)[0].client_order_id
+def _id_of(command: _Refusable) -> tuple[str, str | None]:
+    return command.account, None if isinstance(command, ReplaceOrder) else _orders_of(command)[0].client_order_id
 
 
-def _generation(command: NewOrder | NewList) -> int:
-    return _orders_of(command)[0].generation or 0
+def _generation(command: _Refusable) -> int:
+    return 0 if isinstance(command, ReplaceOrder) else _orders_of(command)[0].generation or 0
 
 
 def _states(named: NaiveOrder | list[NaiveOrder] | None) -> OrderState | tuple[OrderState, ...] | None:

@@ -212,10 +212,12 @@ def _prevent(records: NaiveRecords, maker: NaiveOrder, taker: NaiveOrder) -> Non
             if order.leaves_quantity == both:
                 records.cancel(order, Reason.SELF_TRADE, other)
             else:
-                order.lower_to(order.quantity - both)
-                records.show(order)
-                records.tell_order(EventKind.ORDER_RESTATED, order, Reason.SELF_TRADE, other)
-                records.end(records.others(order), Reason.SELF_TRADE, other)
+                followers, leaves = records.others(order), order.leaves_quantity - both
+                of_followers = leaves if order.has_new_rules else 0
+                if followers and order.has_new_rules and order.is_entry:
+                    of_followers = records.share_of_exits(order, order.quantity - both, ends=False)
+                records.lower([order], leaves, Reason.SELF_TRADE, other)
+                records.lower(followers, of_followers, Reason.SELF_TRADE, other)
         return
     if taker.self_trade_prevention is not SelfTradePrevention.CANCEL_NEWEST:
         records.cancel(maker, Reason.SELF_TRADE, taker)
@@ -308,9 +310,9 @@ def _is_due(book: NaiveBook, stop: NaiveOrder) -> bool:
 
 
 def _run_due_order(records: NaiveRecords, order: NaiveOrder) -> None:
-    if order.status is OrderStatus.FILLED:
+    if order.is_entry and not order.is_live:
         exits = records.others(order)
-        if not records.end_if_ending(exits[0]):
+        if exits and not records.end_if_ending(exits[0]):
             for one in exits:
                 one.status = OrderStatus.UNTRIGGERED if one.command.order_type in STOPS else OrderStatus.OPEN
                 records.tell_order(EventKind.ORDER_ACTIVATED, one)

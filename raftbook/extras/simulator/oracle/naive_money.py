@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
 from fractions import Fraction
+from math import ceil
 from typing import Final
 
 from raftbook.extras.simulator.oracle.naive_contracts import WHOLE_FEE, NaiveContract, highest_fee, leaves_of
@@ -34,6 +36,9 @@ class FundedRecords(NaiveRecords):
 
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
         return self.money.settle(maker, taker, price, quantity)
+
+    def share_of_exits(self, entry: NaiveOrder, part: int, *, ends: bool) -> int:
+        return self.money.share_of_exits(entry, part, ends=ends)
 
 
 class NaiveMoney:
@@ -135,6 +140,38 @@ class NaiveMoney:
         lot = book.instrument.lot_size
         return self.sure_to_bring(entry) // self.in_base(book, lot) * lot
 
+    def quantity_for_exits(self, entry: NaiveOrder, quantity: int) -> int:
+        """Returns what rule 30 gives to an exit, if the entry order has this quantity."""
+        if not (entry.buys and self._records.book_of(entry).instrument.fee_asset):
+            return quantity
+        return self.quantity_brought(replace(entry, quantity=quantity, filled_quantity=0))
+
+    def are_whole(self, entry: NaiveOrder, exits: list[NaiveOrder]) -> bool:
+        return exits[0].quantity == self.quantity_for_exits(entry, entry.quantity)
+
+    def share_of_exits(self, entry: NaiveOrder, part: int, *, ends: bool) -> int:
+        exits, instrument = self._records.others(entry), self._records.book_of(entry).instrument
+        lot = instrument.lot_size
+        share = exits[0].quantity * part // (entry.quantity * lot) * lot
+        if self.are_whole(entry, exits):
+            share = self.quantity_for_exits(entry, part)
+        if instrument.base_asset is None or entry.buys == exits[0].buys:
+            return share
+        asset = instrument.quote_asset if exits[0].buys else instrument.base_asset
+        held, rest = self._holds([entry, *exits])[asset], [] if ends else [replace(entry, quantity=part)]
+        while share > 0 and self._holds([*rest, *(replace(one, quantity=share) for one in exits)])[asset] > held:
+            share -= lot
+        return share
+
+    def _held_for_trades(self, entry: NaiveOrder, exits: list[NaiveOrder]) -> int:
+        """Returns what exits on the other side need for the entry order's trades so far (rule 73)."""
+        if not entry.has_new_rules or entry.buys == exits[0].buys:
+            return 0
+        needed = max(map(self._needs, exits))
+        if not (entry.buys and self._records.book_of(entry).instrument.fee_asset and self.are_whole(entry, exits)):
+            needed = ceil(Fraction(needed * entry.filled_quantity, entry.quantity))
+        return min(needed, self.sure_to_bring(replace(entry, quantity=entry.filled_quantity, filled_quantity=0)))
+
     def _holds(self, orders: list[NaiveOrder]) -> Counter[str | None]:
         """Returns the funds held for `orders`, by asset. `orders` must be all live orders of one account."""
         held: Counter[str | None] = Counter()
@@ -153,7 +190,8 @@ class NaiveMoney:
                 held[asset[entry.buys]] += self._needs(entry)
             if rest:
                 paid = sum(self.sure_to_bring(entry) for entry in entries if entry.buys != rest[0].buys)
-                held[asset[rest[0].buys]] += max(0, max(map(self._needs, rest)) - paid)
+                for_trades = sum(self._held_for_trades(entry, rest) for entry in entries)
+                held[asset[rest[0].buys]] += max(for_trades, max(map(self._needs, rest)) - paid)
         return held
 
     def refuse_without_funds(self, orders: list[NaiveOrder]) -> None:

@@ -54,6 +54,10 @@ LARGEST: Final = 2**63 - 1
 STOPS: Final = (OrderType.STOP, OrderType.STOP_LIMIT)
 WITH_PRICE: Final = (OrderType.LIMIT, OrderType.STOP_LIMIT)
 LASTING: Final = (TimeInForce.GTC, TimeInForce.DAY, TimeInForce.GTD)
+BY_ITSELF: Final = (
+    *(Reason.EXPIRED, Reason.IOC, Reason.NO_LIQUIDITY, Reason.MARKET_PROTECTION, Reason.VOLATILITY),
+    *(Reason.SELF_TRADE, Reason.OUT_OF_RANGE, Reason.REPLACED_TO_ZERO),
+)
 
 
 class RefusedError(Exception):
@@ -90,7 +94,7 @@ def content_of(command: Any) -> tuple[object, ...]:
     """Returns a key for detecting resent commands: all fields except `not_after`, with numbers compared by value."""
     fields = command._replace(not_after=None)
     if isinstance(command, NewList):
-        fields = fields._replace(orders=tuple(map(content_of, command.orders)))
+        fields = fields._replace(orders=tuple(map(content_of, command.orders)), legacy_rules=None)
     return type(command), *map(value_of, fields)
 
 
@@ -103,6 +107,9 @@ class NaiveOrder:
     is set on a stop from a trade bust until the next trade. `costs` is the funds held for a market buy. `runs_out` is
     the cancel reason if a `spend` or `proceeds` order finds too little in the book for its amount. `ends_with` is the
     cancel reason if an interrupted mass cancel has yet to cancel this order.
+
+    An order of a list `has_new_rules` unless the list follows those of level 8. `given_quantity` is the quantity that
+    it was accepted with, or last got by a replace. `replaces` has the id and terms of its replaces, oldest first.
     """
 
     order_id: int
@@ -130,6 +137,11 @@ class NaiveOrder:
     costs: int = 0
     shown: int = 0
     ends_with: Reason | None = None
+    has_new_rules: bool = False
+    is_lowered: bool = False
+    pair_has_traded: bool = False
+    given_quantity: int = 0
+    replaces: tuple[tuple[str, object], ...] = ()
 
     @property
     def is_live(self) -> bool:
@@ -243,7 +255,7 @@ _FIELDS_OF_STATE: Final = attrgetter(
 class NaiveBook:
     """One instrument's state. `resting` has the book's orders, and `untriggered` the stops, both unsorted.
 
-    `filled_entries` has the filled entry orders of lists whose exit orders have not started, oldest fill first.
+    `filled_entries` has the filled or ended entry orders of lists whose exits have not started, oldest first.
     `sequence` is the symbol's last event number. `told` is the last indication published in the current auction.
     `phase` is the current phase's start, in local seconds. Batch auctions have run up to the log time `stepped_until`.
     `had_work` is whether an uncross had anything to do after the last log entry or the last schedule step.
@@ -330,6 +342,10 @@ class NaiveRecords(ABC):
         self.books: dict[str, NaiveBook] = {}
         self.orders: list[NaiveOrder] = []
         self.closed: list[NaiveOrder] = []
+        self.table: dict[NaiveOrder, int] = {}
+        """The closed orders that have left `closed` but are still known, oldest first, with the time of that."""
+        self.counted: list[str] = []
+        """The accounts, in the order in which their numbers of orders in `table` last changed."""
         self.order_count = 0
         self.trade_count = 0
         self.arrival_count = 0
@@ -360,6 +376,10 @@ class NaiveRecords(ABC):
     @abstractmethod
     def settle(self, maker: NaiveOrder, taker: NaiveOrder, price: int, quantity: int) -> tuple[object, ...]:
         """Moves the money of a trade. Returns the fee fields for the Trade event."""
+
+    @abstractmethod
+    def share_of_exits(self, entry: NaiveOrder, part: int, *, ends: bool) -> int:
+        """Returns the quantity of the exits if the entry order `ends` with this part filled, or is lowered to it."""
 
     def account(self, name: str) -> AccountRecord:
         return self.accounts.get(name, AccountRecord(name))
@@ -403,8 +423,6 @@ class NaiveRecords(ABC):
         book = self.book_of(order)
         book.remove(order)
         self.show(order)
-        if status is OrderStatus.FILLED and order.is_entry:
-            book.filled_entries.append(order)
         self.closed.append(order)
         if self.feature_level > 1:
             counted, most = list(self.closed), 50 * self.closed_orders_kept
@@ -413,7 +431,31 @@ class NaiveRecords(ABC):
             most = self.closed_orders_kept
         for forgotten in counted[: min(2, max(0, len(counted) - most))]:
             self.closed.remove(forgotten)
-            self.orders.remove(forgotten)
+            if self.feature_level >= 9:
+                self._enter_table(forgotten)
+            else:
+                self.orders.remove(forgotten)
+
+    def _enter_table(self, order: NaiveOrder) -> None:
+        account = order.command.account
+        self.table[order] = self.time
+        self._count_anew(account)
+        in_queue = sum(other.command.account == account for other in self.closed)
+        while (own := self._in_table(account)) and len(own) + in_queue > min(100, 10 * self.closed_orders_kept):
+            self.forget(own[0])
+        if len(self.table) > 50 * self.closed_orders_kept:
+            self.forget(max(map(self._in_table, self.counted), key=len)[0])
+
+    def _in_table(self, account: str) -> list[NaiveOrder]:
+        return [order for order in self.table if order.command.account == account]
+
+    def _count_anew(self, account: str) -> None:
+        self.counted = [*(other for other in self.counted if other != account), account]
+
+    def forget(self, order: NaiveOrder) -> None:
+        del self.table[order]
+        self.orders.remove(order)
+        self._count_anew(order.command.account)
 
     def cancel(
         self,
@@ -422,9 +464,33 @@ class NaiveRecords(ABC):
         prevented_by: NaiveOrder | None = None,
         status: OrderStatus = OrderStatus.CANCELED,
     ) -> None:
-        """Cancels the order, unless it has ended, and the other orders of its list with it."""
-        if order.is_live:
-            self.end([order, *self.others(order)], reason, prevented_by, status)
+        """Cancels the order, unless it has ended. Its list ends with it, unless rule 72 or 73 applies."""
+        if not order.is_live:
+            return
+        others, share, book = self.others(order), 0, self.book_of(order)
+        if others and order.has_new_rules and order.is_entry and reason in BY_ITSELF:
+            share = self.share_of_exits(order, order.filled_quantity, ends=True)
+        self.end([order], reason, prevented_by, status)
+        is_limit_of_pair = order.has_new_rules and not order.is_entry and order.command.order_type is OrderType.LIMIT
+        if share > 0:
+            self.lower(others, share, reason, prevented_by)
+            book.filled_entries += [] if order in book.filled_entries else [order]
+        elif not (is_limit_of_pair and reason in (Reason.SELF_TRADE, Reason.POST_ONLY_WOULD_TRADE)):
+            self.end(others, reason, prevented_by, status)
+
+    def lower(
+        self, orders: list[NaiveOrder], leaves: int, reason: Reason, prevented_by: NaiveOrder | None = None
+    ) -> None:
+        """Lowers each of the orders to these leaves, or ends them if there are none."""
+        if leaves == 0:
+            self.end(orders, reason, prevented_by)
+        for order in orders:
+            if order.leaves_quantity > leaves:
+                if self.feature_level >= 9 and not order.is_lowered:
+                    order.is_lowered, order.given_quantity = True, order.quantity
+                order.lower_to(order.filled_quantity + leaves)
+                self.show(order)
+                self.tell_order(EventKind.ORDER_RESTATED, order, reason, prevented_by)
 
     def cancel_orders_of(self, book: NaiveBook, reason: Reason) -> int:
         return self.cancel_many([order for order in self.live() if self.book_of(order) is book], reason)
@@ -483,7 +549,12 @@ class NaiveRecords(ABC):
         parties = [(order.order_id, order.command.client_order_id, order.command.account) for order in (maker, taker)]
         terms = (self.trade_count, price, quantity, *parties[0], *parties[1], taker.command.side, auction, *fees)
         self.tell_of(taker.command.symbol, Trade, EventKind.TRADE, *terms)
-        self.end(self.other_of_pair(maker) + self.other_of_pair(taker), Reason.OCO)
+        for order in (maker, taker):
+            for stop in self.other_of_pair(order):
+                stop.pair_has_traded = True
+                self.lower([stop], order.leaves_quantity if order.has_new_rules else 0, Reason.OCO)
+            if order.is_entry and order.leaves_quantity == 0:
+                book.filled_entries.append(order)
 
     # The tape: the public market data records of a log entry.
 

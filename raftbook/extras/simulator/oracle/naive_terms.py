@@ -50,6 +50,7 @@ def judge_new_order(
     earlier: Sequence[NaiveOrder] | None = None,
     *,
     is_exit: bool = False,
+    is_legacy: bool = False,
 ) -> NaiveOrder:
     """Validates a new order, except for its funds, and returns it. Raises RefusedError for the first failed check.
 
@@ -57,6 +58,8 @@ def judge_new_order(
     """
     _refuse_unless_open(book)
     is_stop, money = command.order_type in STOPS, records.money
+    has_new_rules = records.feature_level >= 9 and not is_legacy
+    entry = earlier[0] if earlier and is_exit and has_new_rules else None
     has_assets = book.instrument.base_asset is not None
     costs_what_it_finds = has_assets and command.side is Side.BUY and command.order_type not in WITH_PRICE
     is_backed_market = has_assets and command.order_type is OrderType.MARKET
@@ -72,7 +75,7 @@ def judge_new_order(
     if book.instrument.self_trades is SelfTrades.FORBIDDEN:
         refuse_unless(command.self_trade_prevention is not SelfTradePrevention.NONE, Reason.INVALID_ORDER)
     if costs_what_it_finds and is_stop:
-        has_start = command.stop_price is not None or book.last_price is not None
+        has_start = command.stop_price is not None or _start_of_stop(book, entry) > 0
         refuse_unless(records.feature_level >= 4 and has_start, Reason.INVALID_ORDER)
     refuse_unless(command.spend is None or (is_backed_market and command.side is Side.BUY), Reason.INVALID_ORDER)
     refuse_unless(command.proceeds is None or (is_backed_market and command.side is Side.SELL), Reason.INVALID_ORDER)
@@ -96,16 +99,21 @@ def judge_new_order(
         order.costs = money.units(book.instrument.quote_asset or "", amount)
         _set_quantity_for(records, order, order.costs)
     elif earlier and command.quantity == NO_QUANTITY:
-        entry = earlier[0]
-        order.quantity = money.quantity_brought(entry) if entry.buys and book.instrument.fee_asset else entry.quantity
+        order.quantity = money.quantity_for_exits(earlier[0], earlier[0].quantity)
         refuse_unless(order.quantity > 0, Reason.QUANTITY_TOO_SMALL)
     if costs_what_it_finds and is_stop:
-        order.price = _price_of_stop(book, order)
+        order.price = _price_of_stop(book, order, entry)
     refuse_unless(order.display_quantity is None or order.display_quantity < order.quantity, Reason.INVALID_ORDER)
     _refuse_bad_terms(records, order, None, earlier)
-    if command.if_reached is IfReached.REFUSE:
-        refuse_unless(not order.is_reached(book.last_price), Reason.WOULD_TRIGGER)
+    _refuse_reached(book, order, by_default=has_new_rules and not is_exit)
+    order.has_new_rules = has_new_rules
     return order
+
+
+def _refuse_reached(book: NaiveBook, order: NaiveOrder, *, by_default: bool) -> None:
+    default = IfReached.REFUSE if by_default and not order.trailing else IfReached.TRIGGER
+    if (order.command.if_reached or default) is IfReached.REFUSE:
+        refuse_unless(not order.is_reached(book.last_price), Reason.WOULD_TRIGGER)
 
 
 def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: ReplaceOrder) -> NaiveOrder:
@@ -119,13 +127,69 @@ def judge_replaced_order(records: FundedRecords, order: NaiveOrder, command: Rep
     refuse_unless(command.expire_time is None or command.expire_time > records.time, Reason.EXPIRED)
     wanted = replace(order, peak=None, fees=records.money.fees_of(book, command.account))
     _set_terms(records, book, wanted, command)
+    if order.has_new_rules and order.list_id is not None and not order.is_entry:
+        moves = (wanted.price, wanted.stop_price) != (order.price, order.stop_price)
+        if order.pair_has_traded or (moves and order.is_lowered and wanted.quantity == order.given_quantity):
+            wanted.quantity = min(wanted.quantity, order.quantity)
     if wanted.quantity > order.filled_quantity:
         if order.is_priced_stop and command.stop_price is not None:
-            wanted.price = _price_of_stop(book, wanted)
+            wanted.price = _price_of_stop(book, wanted, None)
         if command.display_quantity is not None and wanted.display_quantity is not None:
             refuse_unless(wanted.display_quantity < wanted.quantity, Reason.INVALID_ORDER)
         _refuse_bad_terms(records, wanted, order, None)
+        has_new_rules = records.feature_level >= 9 and (order.has_new_rules or order.list_id is None)
+        if has_new_rules and order.status is OrderStatus.UNTRIGGERED and wanted.stop_price != order.stop_price:
+            _refuse_reached(book, wanted, by_default=True)
     return wanted
+
+
+def judge_followers(records: FundedRecords, order: NaiveOrder, wanted: NaiveOrder) -> dict[NaiveOrder, NaiveOrder]:
+    """Returns changed copies of the other orders of its list that a replace changes too. Raises RefusedError."""
+    book, money, others = records.book_of(order), records.money, records.others(order)
+    fees, changes = money.fees_of(book, order.command.account), {}
+    for other in others if order.is_entry and order.has_new_rules else records.other_of_pair(order):
+        to_be = replace(other, peak=None, fees=fees)
+        if not order.is_entry:
+            to_be.quantity += wanted.quantity - order.quantity
+            to_be.is_lowered |= order.is_lowered and to_be.quantity < other.quantity
+        elif money.are_whole(order, others) and any(one.command.quantity == NO_QUANTITY for one in others):
+            to_be.quantity = money.quantity_for_exits(wanted, wanted.quantity)
+            to_be.is_lowered |= to_be.quantity < other.quantity
+            refuse_unless(to_be.quantity > 0, Reason.QUANTITY_TOO_SMALL)
+        if order.is_entry and other.is_priced_stop and other.stop_price is None:
+            to_be.price = _price_of_stop(book, other, wanted)
+        if (to_be.quantity, to_be.price) != (other.quantity, other.price):
+            _refuse_bad_terms(records, to_be, other, None)
+            changes[other] = to_be
+    if order.has_new_rules and (wanted.price, wanted.stop_price) != (order.price, order.stop_price):
+        for other in others:
+            if order.is_entry:
+                _refuse_wrong_side(book, wanted, changes.get(other, other))
+            elif other.is_entry:
+                _refuse_wrong_side(book, other, wanted)
+    return changes
+
+
+def _entry_price(book: NaiveBook, entry: NaiveOrder) -> int | None:
+    is_untriggered = entry.status is OrderStatus.UNTRIGGERED
+    waits = is_untriggered and not entry.is_reached(book.last_price)
+    if is_untriggered and entry.trailing:
+        return None
+    if book.status is TradingStatus.TRADING and not waits and (makers := book.makers_for(entry)):
+        return makers[0].price
+    return entry.stop_price if waits or entry.command.order_type is OrderType.STOP else entry.price
+
+
+def _refuse_wrong_side(book: NaiveBook, entry: NaiveOrder, order: NaiveOrder) -> None:
+    price = _entry_price(book, entry)
+    if price is None:
+        return
+    if order.command.order_type is OrderType.LIMIT:
+        refuse_unless(order.buys == entry.buys or not order.accepts(price), Reason.INVALID_ORDER)
+    elif not order.trailing:
+        refuse_unless(not order.is_reached(price), Reason.INVALID_ORDER)
+    elif order.is_priced_stop and (order.stop_price is None or order.is_reached(price)):
+        refuse_unless(order.limit >= book.trigger_price(replace(order, best=price)), Reason.INVALID_ORDER)
 
 
 def judge_list(records: FundedRecords, book: NaiveBook, command: NewList) -> list[NaiveOrder]:
@@ -158,8 +222,12 @@ def judge_list(records: FundedRecords, book: NaiveBook, command: NewList) -> lis
             refuse_unless(holds, Reason.INVALID_ORDER)
     orders: list[NaiveOrder] = []
     for place, order in enumerate(entered):
-        orders.append(judge_new_order(records, book, order, orders, is_exit=place >= first_exit))
+        is_exit, is_legacy = place >= first_exit, bool(command.legacy_rules)
+        orders.append(judge_new_order(records, book, order, orders, is_exit=is_exit, is_legacy=is_legacy))
     refuse_unless(kind is ListType.OTO or orders[-2].quantity == orders[-1].quantity, Reason.INVALID_ORDER)
+    for judged in orders[first_exit:]:
+        if judged.has_new_rules:
+            _refuse_wrong_side(book, orders[0], judged)
     return [
         replace(one, list_id=orders[0].order_id, client_list_id=command.client_list_id, list_type=kind)
         for one in orders
@@ -280,11 +348,12 @@ def _refuse_bad_terms(
     refuse_unless(order.largest_notional() <= LARGEST, Reason.OUT_OF_RANGE)
     if price is not None and may_wait and not arrives_later:
         refuse_unless(book.level_quantity(order) <= LARGEST, Reason.OUT_OF_RANGE)
-    refuse_unless(quantity >= (instrument.min_quantity or 0), Reason.QUANTITY_TOO_SMALL)
+    refuse_unless(order.is_lowered or quantity >= (instrument.min_quantity or 0), Reason.QUANTITY_TOO_SMALL)
     refuse_unless(quantity <= (instrument.max_quantity or LARGEST), Reason.QUANTITY_TOO_LARGE)
     if price is not None:
         notional, most = price * quantity, instrument.max_notional
-        refuse_unless(price == 0 or notional >= (instrument.min_notional or 0), Reason.NOTIONAL_TOO_SMALL)
+        least = 0 if price == 0 or order.is_lowered else instrument.min_notional or 0
+        refuse_unless(notional >= least, Reason.NOTIONAL_TOO_SMALL)
         refuse_unless(most is None or notional <= most, Reason.NOTIONAL_TOO_LARGE)
         if is_trading and not arrives_later and (before is None or price != before.price):
             refuse_unless(is_inside(price, book.last_price, instrument.price_band), Reason.PRICE_OUTSIDE_BAND)
@@ -329,9 +398,16 @@ def _refuse_beyond_allowance(records: FundedRecords, orders: list[NaiveOrder]) -
     refuse_unless(not limits.allowance(account) or needed <= limits.allowance(account), Reason.TOO_MANY_OPEN_ORDERS)
 
 
-def _price_of_stop(book: NaiveBook, order: NaiveOrder) -> int:
+def _start_of_stop(book: NaiveBook, entry: NaiveOrder | None) -> int:
+    """Returns the price from which a buy `stop` without a stop price counts, or 0. `entry` is that of rule 76."""
+    bids = [order.price for order in book.resting if order.buys]
+    prices = [book.last_price] if entry is None else [book.last_price, *bids, entry.price, entry.stop_price]
+    return max(price or 0 for price in prices)
+
+
+def _price_of_stop(book: NaiveBook, order: NaiveOrder, entry: NaiveOrder | None) -> int:
     """Returns the limit price for a buy `stop` that needs funds: its stop price plus a protection margin."""
-    start, tick = order.stop_price or book.last_price or 0, book.instrument.tick_size
+    start, tick = order.stop_price or _start_of_stop(book, entry), book.instrument.tick_size
     price = start * (10_000 + (book.instrument.market_protection or 500) + order.trailing) // (10_000 * tick) * tick
     refuse_unless(price <= LARGEST, Reason.OUT_OF_RANGE)
     return price

@@ -492,6 +492,7 @@ class Event(TypedDict, total=False):
     maker_closed_quantity: str
     taker_closed_quantity: str
     corrected: bool
+    replace_id: str
     canceled_count: int
     price_decimals: int
     quantity_decimals: int
@@ -548,6 +549,7 @@ class Event(TypedDict, total=False):
     allowance: int
     timeout_s: int
     orders: list[RefusedListOrder]
+    legacy_rules: bool
     session_id: int
     suffix: str
     session_type: str

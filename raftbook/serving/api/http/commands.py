@@ -117,7 +117,10 @@ COMMAND_ENDPOINTS: Final = (
         """Changes an order. Fields that are not given stay as they are. The account is `default` if none is
         given.
 
-        With `symbol`, in the query or in the body, the order changes only if it is in that instrument.""",
+        With `symbol`, in the query or in the body, the order changes only if it is in that instrument.
+
+        A replace sent again with the same `replace_id`, or without one but with the same header `Idempotency-Key`,
+        changes nothing: the answer has the order's current state.""",
         ("PATCH", BY_ID, ACCOUNT, SYMBOL),
         ("PATCH", BY_CLIENT_ID, SYMBOL),
         example={"price": "100.30", "quantity": "4"},
@@ -466,7 +469,9 @@ def command_routes(service: NodeExchangeService) -> list[EndpointRoute]:
 async def _submit(service: NodeExchangeService, op: str, request: Request, query: Query) -> HttpAnswer | Response:
     """Submits one command. Answers 200 with the report if it was accepted; otherwise see `answer_to_unaccepted`."""
     caller, wait_s = caller_of(request.scope), query.submission_wait_s()
-    command = service.completed(caller, await read_command(request, query, op, service, MissingIds(request).at(0)))
+    ids = MissingIds(request)
+    command = service.completed(caller, await read_command(request, query, op, service, ids.at(0)))
+    command = ids.with_replace_id(command, 0)
     if op == "correct_trade":
         command = await service.with_trade_terms(caller, command)
     warnings = ReportWarnings(service.reads, caller, [command])
@@ -485,6 +490,7 @@ async def _submit_many(service: NodeExchangeService, request: Request, query: Qu
     stamp, ids = read_stamp(query["stamp"]), MissingIds(request)
     allowed: Sequence[Submission]
     commands = await read_array(request, service.limits, command_reader(service, caller, ids.at))
+    commands = [ids.with_replace_id(command, place) for place, command in enumerate(commands)]
     if stamp is None:
         ids.check_batch(commands)
     allowed, errors = await service.sort_out(caller, commands)

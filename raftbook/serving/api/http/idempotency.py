@@ -1,4 +1,4 @@
-"""Gives an id to a new order or list that has none. With the header Idempotency-Key, a retry gets the same id."""
+"""Gives an id to an order, list or replace that has none. With the header Idempotency-Key, a retry gets the same id."""
 
 from __future__ import annotations
 
@@ -12,10 +12,12 @@ from raftbook.formats.json import Json, value_of_field
 from raftbook.serving.server.formats.headers import header_of
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.request import random_client_order_id
-from raftbook.vocabulary.commands import TABLE
+from raftbook.vocabulary.commands import TABLE, ReplaceOrder
+from raftbook.vocabulary.types import FROM_HEADER
 
-_ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
-_UNSAFE: Final = frozenset(row.op for row in TABLE if not row.may_repeat)
+_NEW: Final = {"new": "client_order_id", "new_list": "client_list_id"}
+_ID_FIELDS: Final = {**_NEW, "replace": "replace_id"}
+_UNSAFE: Final = frozenset(row.op for row in TABLE if not row.may_repeat and row.op not in _ID_FIELDS)
 _OPS: Final[dict[type, str]] = {row.kind: row.op for row in TABLE}
 
 
@@ -33,7 +35,13 @@ class MissingIds:
         """Returns the function that makes the id of the command at this position."""
         if not self._key:
             return random_client_order_id
-        return lambda: f"ik-{sha256(f'{place} {self._key}'.encode()).hexdigest()[:32]}"
+        return lambda: f"{FROM_HEADER}{sha256(f'{place} {self._key}'.encode()).hexdigest()[:32]}"
+
+    def with_replace_id[T](self, command: T, place: int) -> T | ReplaceOrder:
+        """Returns a decoded command with its id, if it is a replace. Only the header gives it one."""
+        if self._key and isinstance(command, ReplaceOrder) and command.replace_id is None:
+            return command._replace(replace_id=self.at(place)())
+        return command
 
     def filled_in(self, fields: Json, place: int) -> Json:
         """Returns a command for forwarding, with its id. The header itself is not forwarded."""
@@ -50,7 +58,7 @@ class MissingIds:
         """
         if self._key:
             ops = {str(value_of_field(one.get("op")) if type(one) is dict else _OPS.get(type(one))) for one in commands}
-            if (unsafe := sorted(ops & _UNSAFE)) and not ops.isdisjoint(_ID_FIELDS):
+            if (unsafe := sorted(ops & _UNSAFE)) and not ops.isdisjoint(_NEW):
                 malformed(
                     "Idempotency-Key",
                     f"a retry would run {unsafe[0]} again, but not the new orders, so nothing was run; send "

@@ -40,8 +40,8 @@ Send the header `Raftbook-Cluster-Id` of the first answer with every request: a 
 Bodies and answers are JSON or, with the same fields, CBOR (`Content-Type`, `Accept`). Prices and quantities are decimal
 strings, times are nanoseconds since the epoch. Errors are `application/problem+json` (RFC 9457); programs should test
 their `code`. If an answer is lost, send the command again, to any node, with the same `stamp`. Without a stamp, send
-a new order or list again with the same `client_order_id` or `client_list_id`. Some other commands, such as `replace`
-and `cancel_all`, are not safe to repeat without a stamp.
+an order, list or replace again with the same `client_order_id`, `client_list_id` or `replace_id`. Some other commands,
+such as `cancel_all`, are not safe to repeat without a stamp.
 
 Feeds and order entry over WebSocket are at `/v1/stream`.
 """

@@ -18,13 +18,14 @@ from raftbook.serving.service.report_warnings import REASONS_WITH_WARNINGS
 from raftbook.serving.service.request import CommandRequest
 from raftbook.serving.service.stamping import final_problem
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.commands import CorrectTrade
+from raftbook.vocabulary.commands import CorrectTrade, ReplaceOrder
 from raftbook.vocabulary.event_bytes import reason_at
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import Reason
 
 _CLOSING_BRACE: Final = 125
 _CorrectTrade: Final = CorrectTrade
+_ReplaceOrder: Final = ReplaceOrder
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
 
@@ -44,9 +45,9 @@ class CborId:
 def write_answers(requests: Sequence[CommandRequest], channel: CommandChannel, outlet: Outlet) -> None:
     """Writes the answers to all these requests, and flushes the connection once.
 
-    To keep ordinary orders fast, it looks for warnings only for refusals, order lists and trade corrections.
+    To keep ordinary orders fast, it looks for warnings only for refusals, lists, corrections and replaces with an id.
     """
-    doubtful = [request for request in requests if _is_doubtful(request)]
+    doubtful = [request for request in requests if is_doubtful(request)]
     warnings: Mapping[CommandRequest, str] = channel.warnings(doubtful) if doubtful else {}
     out, writer = BytesWriter(), channel.writer()
     for request in requests:
@@ -57,7 +58,7 @@ def write_answers(requests: Sequence[CommandRequest], channel: CommandChannel, o
     outlet.flush()
 
 
-def may_have_warning(execution: Execution) -> bool:
+def _may_have_warning(execution: Execution) -> bool:
     """Whether the command's report may get a warning. This is a quick check that does not decode the refusal.
 
     Cancels that arrive after their order has ended are common, and get no warning. The order was found, so the account
@@ -72,12 +73,14 @@ def may_have_warning(execution: Execution) -> bool:
     return execution.order_at == NONE if reason == _UNKNOWN_ORDER else reason in REASONS_WITH_WARNINGS
 
 
-def _is_doubtful(request: CommandRequest) -> bool:
+def is_doubtful(request: CommandRequest) -> bool:
     report = request.report
     if not isinstance(report, Report) or report.execution is None or report.skipped is not None:
         return False
     execution = report.execution
-    return execution.is_about_list or type(request.command) is _CorrectTrade or may_have_warning(execution)
+    command = request.command
+    has_replace_id = type(command) is _ReplaceOrder and command.replace_id is not None
+    return execution.is_about_list or type(command) is _CorrectTrade or has_replace_id or _may_have_warning(execution)
 
 
 def _frame(request: CommandRequest, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:

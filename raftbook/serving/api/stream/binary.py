@@ -17,7 +17,7 @@ from raftbook.formats.json import command_to_json
 from raftbook.formats.json.admission import swapped_exits
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.views import omitted_to_json
-from raftbook.serving.api.stream.answers import may_have_warning
+from raftbook.serving.api.stream.answers import is_doubtful
 from raftbook.serving.server.formats.frames import binary_frame
 from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.serving.service.caller import Caller
@@ -79,9 +79,7 @@ class BinaryOrderEntry:
         for request in requests:
             if isinstance(request.label, int):
                 own.append(request)
-                report = request.report
-                execution = report.execution if isinstance(report, Report) and report.skipped is None else None
-                if execution is not None and may_have_warning(execution):
+                if is_doubtful(request):
                     doubtful.append(request)
             else:
                 others.append(request)

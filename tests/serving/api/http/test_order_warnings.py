@@ -1,4 +1,4 @@
-"""A list whose prices do not fit together is entered with a warning, and a refusal says what helps."""
+"""A list whose prices do not fit is refused, or entered with a warning under the legacy rules."""
 
 from __future__ import annotations
 
@@ -22,6 +22,10 @@ def new(account, order):
 def linked(name, list_type, *orders, account="rich"):
     sized = [{"quantity": "1", **order} for order in orders]
     return {"op": "new_list", **bracket(name, symbol="SPOT", account=account, list_type=list_type, orders=sized)}
+
+
+def legacy(name, list_type, *orders):
+    return {**linked(name, list_type, *orders), "legacy_rules": True}
 
 
 def replace(name, account="rich", **fields):
@@ -63,15 +67,15 @@ async def test_a_trailing_exit_that_cannot_fill_at_its_trigger_gets_a_warning_wh
         "and use a stop_limit with trailing_percent and a price well above 38.76"
     )
     cases = [
-        (linked("a", "oto", limit("sell", "38"), trailing), useless),
-        (linked("a", "oto", limit("sell", "38"), trailing), useless),  # The first answer may have been lost.
-        (linked("b", "oto", limit("sell", "38"), {**trailing, "order_type": "stop_limit", "price": "41"}), None),
-        (linked("c", "oto", limit("sell", "31.47"), trailing), None),
+        (legacy("a", "oto", limit("sell", "38"), trailing), useless),
+        (legacy("a", "oto", limit("sell", "38"), trailing), useless),  # The first answer may have been lost.
+        (legacy("b", "oto", limit("sell", "38"), {**trailing, "order_type": "stop_limit", "price": "41"}), None),
+        (legacy("c", "oto", limit("sell", "31.47"), trailing), None),
         (replace("c-1", price="31.48"), "its trigger price is 32.11"),
         ({"op": "cancel", "account": "rich", "client_order_id": "c-1"}, None),
-        (linked("d", "oto", limit("sell", "50"), stop("buy", "31", trailing_percent="2")), "from its stop price"),
-        (linked("e", "oto", limit("sell", "50"), stop("buy", "31", trailing_percent="2", trigger="below")), None),
-        (linked("f", "oto", limit("buy", "20"), stop("sell", trailing_percent="2")), None),
+        (legacy("d", "oto", limit("sell", "50"), stop("buy", "31", trailing_percent="2")), "from its stop price"),
+        (legacy("e", "oto", limit("sell", "50"), stop("buy", "31", trailing_percent="2", trigger="below")), None),
+        (legacy("f", "oto", limit("buy", "20"), stop("sell", trailing_percent="2")), None),
     ]
     await check(http, "accepted", cases)
     await send(http, new("others", limit("buy", "38", quantity="2")), new("others", limit("sell", "39", quantity="5")))
@@ -85,27 +89,51 @@ async def test_an_order_of_a_list_that_would_run_at_once_gets_a_warning(http):
     await open_spot(http)
     entry = limit("buy", "20")
     cases = [
-        (linked("a", "otoco", entry, limit("sell", "19"), stop("sell", "18")), "a profit as soon as the entry is"),
-        (linked("b", "otoco", entry, limit("sell", "22"), stop("sell", "19")), None),
+        (legacy("a", "otoco", entry, limit("sell", "19"), stop("sell", "18")), "a profit as soon as the entry is"),
+        (legacy("b", "otoco", entry, limit("sell", "22"), stop("sell", "19")), None),
         (replace("b-3", stop_price="20"), "the stop price 20.00 of b-3 is not below the entry's price 20.00"),
         (replace("b-1", price="21"), None),
         (replace("b-1", price="23"), "the price 22.00 of b-2 is not above the entry's price 23.00"),
-        (linked("c", "oto", limit("sell", "50"), stop("buy", "49")), "49.00 of c-2 is not above"),
-        (linked("d", "oto", entry, stop("sell", "25", trigger="above")), None),
-        (linked("e", "oto", entry, limit("buy", "21")), None),
-        (linked("o", "oto", entry, stop("buy", "19")), "19.00 of o-2 is not above"),
-        (linked("m", "oto", entry, {"side": "sell", "order_type": "market"}), None),
-        (linked("f", "oto", stop("buy", "60"), stop("sell", "61")), "the entry's price 60.00"),
-        (linked("g", "otoco", stop("buy", trailing_percent="50"), limit("sell", "40"), stop("sell", "35")), None),
+        (legacy("c", "oto", limit("sell", "50"), stop("buy", "49")), "49.00 of c-2 is not above"),
+        (legacy("d", "oto", entry, stop("sell", "25", trigger="above")), None),
+        (legacy("e", "oto", entry, limit("buy", "21")), None),
+        (legacy("o", "oto", entry, stop("buy", "19")), "19.00 of o-2 is not above"),
+        (legacy("m", "oto", entry, {"side": "sell", "order_type": "market"}), None),
+        (legacy("f", "oto", stop("buy", "60"), stop("sell", "61")), "the entry's price 60.00"),
+        (legacy("g", "otoco", stop("buy", trailing_percent="50"), limit("sell", "40"), stop("sell", "35")), None),
         (replace("g-3", stop_price="45"), "whether the prices are swapped"),
-        (linked("h", "oco", limit("sell", "40"), stop("sell", "5")), None),
+        (legacy("h", "oco", limit("sell", "40"), stop("sell", "5")), None),
         # The entry trades at once, below its limit. Afterwards a stop may follow the market.
         (new("others", limit("sell", "30", quantity="2")), None),
-        (linked("i", "otoco", limit("buy", "35"), limit("sell", "34"), stop("sell", "10")), None),
-        (linked("j", "oto", limit("buy", "35"), stop("sell", "31")), "not below the entry's price 30.00"),
+        (legacy("i", "otoco", limit("buy", "35"), limit("sell", "34"), stop("sell", "10")), None),
+        (legacy("j", "oto", limit("buy", "35"), stop("sell", "31")), "not below the entry's price 30.00"),
         *[(command, None) for command in trade("33")],
         (replace("i-3", stop_price="32"), None),
-        (linked("l", "oco", limit("sell", "40"), stop("sell", "39")), "had reached the stop price 39.00 of l-2"),
+        (legacy("l", "oco", limit("sell", "40"), stop("sell", "39")), "had reached the stop price 39.00 of l-2"),
+    ]
+    await check(http, "accepted", cases)
+
+
+async def test_exits_that_start_for_a_share_are_compared_with_the_price_that_was_paid(http):
+    await open_spot(http)
+    entry = limit("buy", "35", quantity="4", time_in_force="ioc")
+    cases = [
+        (new("others", limit("sell", "30", quantity="2")), None),
+        (linked("a", "oto", entry, limit("sell", "34", quantity="4")), None),
+        ({"op": "cancel", "account": "rich", "client_order_id": "a-2"}, None),
+        *[(new("others", limit("sell", price)), None) for price in ("30", "33")],
+        (linked("b", "oto", entry, limit("sell", "32", quantity="4")), "is not above the entry's price 33.00"),
+    ]
+    await check(http, "accepted", cases)
+
+
+async def test_a_replace_that_cannot_raise_a_lowered_stop_says_so(http):
+    await open_spot(http)
+    cases = [
+        (linked("a", "oco", limit("sell", "40", quantity="5"), stop("sell", "20", quantity="5")), None),
+        (new("others", limit("buy", "40")), None),
+        (replace("a-2", stop_price="25", quantity="5"), "a-2 keeps the quantity 4"),
+        (replace("a-2", stop_price="26", quantity="4"), None),
     ]
     await check(http, "accepted", cases)
 
