@@ -270,7 +270,7 @@ class CommandChannel(ABC):
         """Returns a writer of reports that hides what the caller may not see. Do not keep it across an await."""
 
     def warnings(self, _executed: Sequence[CommandRequest], /) -> Mapping[CommandRequest, str]:
-        """Returns the warnings for commands that were rejected or concern order lists. See report_warnings.py."""
+        """Returns the warnings that are found after the execution. See report_warnings.py."""
         return {}
 
     def after_catch_up(self, _place: Place, then: Callable[[], None], /) -> None:

@@ -43,7 +43,7 @@ from raftbook.serving.service.feeds.staleness import StaleNotices
 from raftbook.serving.service.keys import ClusterKeys
 from raftbook.serving.service.node import Service
 from raftbook.serving.service.reads import Reads
-from raftbook.serving.service.report_warnings import ReportWarnings
+from raftbook.serving.service.report_warnings import FUNDING, MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
 from raftbook.serving.service.trade_terms import Lookups, with_trade_terms
@@ -329,6 +329,11 @@ class NodeChannel(CommandChannel):
         return {executed[place]: warning for place, warning in found.items()}
 
     def _enter(self, requests: Sequence[CommandRequest]) -> None:
+        if (funding := [one for one in requests if isinstance(one.command, FUNDING)]) and self._node_service.has_joined:
+            # A search for similar names is slow, so a busy connection gets none.
+            accounts = KnownAccounts(self._service.reads.state, self.caller, MOST_SUGGESTIONS - self.outstanding)
+            for request in funding:
+                request.warning = accounts.of_funding(request.command)
         self._batcher.enter(requests)
 
     async def _finish(self) -> None:

@@ -52,9 +52,11 @@ MOST_SUGGESTIONS: Final = 3
 """The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
-_FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment, PayDividend)
+FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment, PayDividend)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
-_WITH_WARNINGS: Final = frozenset((*_FUNDING, *_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
+CHECKED_AFTERWARDS: Final = frozenset((*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
+"""The commands that may get a warning once they are accepted. Those of FUNDING are checked before they run."""
+_WITH_WARNINGS: Final = CHECKED_AFTERWARDS | {*FUNDING}
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
 """The only refusal reasons that can get a warning.
@@ -80,10 +82,10 @@ def later_warning(reads: Reads, execution: Execution | None) -> str | None:
 class KnownAccounts:
     """The set of accounts that have an order, money, an accepted transfer or a key. Do not keep it across an await."""
 
-    def __init__(self, state: State, caller: Caller) -> None:
+    def __init__(self, state: State, caller: Caller, suggestions: int = MOST_SUGGESTIONS) -> None:
         self._exchange = state.exchange
         self._caller = caller
-        self._suggestions_left = MOST_SUGGESTIONS
+        self._suggestions_left = suggestions
 
     def __contains__(self, name: str) -> bool:
         registry = self._exchange.registry
@@ -118,6 +120,10 @@ class KnownAccounts:
         near = self._nearest(name) if self._suggestions_left >= 0 else []
         hint = f"did you mean {' or '.join(near)}?" if near else "check the name, unless the account is new"
         return f"the exchange has not seen the account {name}; {hint}"
+
+    def of_funding(self, command: Deposit | SetCredit | Transfer | CorrectPayment | PayDividend) -> str | None:
+        """Returns the warning about the unknown accounts that a command would fund. Call it before the command runs."""
+        return "\n".join(filter(None, map(self.warning, _funded(command)))) or None
 
     def _nearest(self, name: str) -> list[str]:
         """Returns the known accounts with the most similar names.
@@ -175,12 +181,12 @@ class ReportWarnings:
         Call it before submitting the commands, since receiving money makes an account known.
         """
         accounts = KnownAccounts(self._reads.state, self._caller)
-        receivers = dict.fromkeys(name for one in self._commands if isinstance(one, _FUNDING) for name in _funded(one))
+        receivers = dict.fromkeys(name for one in self._commands if isinstance(one, FUNDING) for name in _funded(one))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
 
     def of_funding(self, command: Command) -> str | None:
         """Returns the warning about unknown accounts to which an accepted command gave money, credit or a debt."""
-        names = _funded(command) if isinstance(command, _FUNDING) else []
+        names = _funded(command) if isinstance(command, FUNDING) else []
         return "\n".join(filter(None, map(self._of_receivers.get, names))) or None
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
@@ -212,7 +218,7 @@ class ReportWarnings:
         return found
 
     def _of_accepted(self, command: Command, accounts: KnownAccounts) -> str | None:
-        if isinstance(command, _FUNDING):
+        if isinstance(command, FUNDING):
             return self.of_funding(command)
         warnings = [warning_of_dividends(self._reads.state, command)]
         if isinstance(command, AddAsset):

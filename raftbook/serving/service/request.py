@@ -31,7 +31,7 @@ class CommandRequest:
     answer is either `report` or `problem`. If the command is not executed within `wait_s`, the report says `pending`.
     """
 
-    __slots__ = ("caller", "command", "label", "problem", "report", "stamp", "wait_s")
+    __slots__ = ("caller", "command", "label", "problem", "report", "stamp", "wait_s", "warning")
 
     def __init__(self, command: Any, wait_s: float, label: object, stamp: Stamp | None = None) -> None:
         self.command = command
@@ -52,6 +52,8 @@ class CommandRequest:
         Write it with `CommandChannel.writer`, which leaves out what the caller may not see.
         """
         self.problem: RaftbookError | None = None
+        self.warning: str | None = None
+        """The warning that the report gets if the command is accepted. It was found before the command ran."""
 
     def take_problem(self) -> RaftbookError:
         """Removes and returns the problem. Raising it while the request holds it would form a reference cycle."""

@@ -14,17 +14,17 @@ from raftbook.serving.server.formats.problems import problem_json, unexpected
 from raftbook.serving.service.disclosure import ReportWriter
 from raftbook.serving.service.exchange_service import CommandChannel
 from raftbook.serving.service.feeds.outlet import Outlet
-from raftbook.serving.service.report_warnings import REASONS_WITH_WARNINGS
+from raftbook.serving.service.report_warnings import CHECKED_AFTERWARDS, REASONS_WITH_WARNINGS
 from raftbook.serving.service.request import CommandRequest
 from raftbook.serving.service.stamping import final_problem
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.commands import CorrectTrade, ReplaceOrder
+from raftbook.vocabulary.commands import ReplaceOrder
 from raftbook.vocabulary.event_bytes import reason_at
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.types import Reason
 
 _CLOSING_BRACE: Final = 125
-_CorrectTrade: Final = CorrectTrade
+_CHECKED_AFTERWARDS: Final = CHECKED_AFTERWARDS
 _ReplaceOrder: Final = ReplaceOrder
 _UNKNOWN_ORDER: Final = Reason.UNKNOWN_ORDER.encode()
 
@@ -45,7 +45,7 @@ class CborId:
 def write_answers(requests: Sequence[CommandRequest], channel: CommandChannel, outlet: Outlet) -> None:
     """Writes the answers to all these requests, and flushes the connection once.
 
-    To keep ordinary orders fast, it looks for warnings only for refusals, lists, corrections and replaces with an id.
+    To keep ordinary orders fast, it looks for warnings only where a report may have one.
     """
     doubtful = [request for request in requests if is_doubtful(request)]
     warnings: Mapping[CommandRequest, str] = channel.warnings(doubtful) if doubtful else {}
@@ -79,8 +79,9 @@ def is_doubtful(request: CommandRequest) -> bool:
         return False
     execution = report.execution
     command = request.command
-    has_replace_id = type(command) is _ReplaceOrder and command.replace_id is not None
-    return execution.is_about_list or type(command) is _CorrectTrade or has_replace_id or _may_have_warning(execution)
+    if type(command) is _ReplaceOrder and command.replace_id is not None:
+        return True
+    return execution.is_about_list or type(command) in _CHECKED_AFTERWARDS or _may_have_warning(execution)
 
 
 def _frame(request: CommandRequest, writer: ReportWriter, out: BytesWriter, warning: str | None) -> bytes:
@@ -90,6 +91,8 @@ def _frame(request: CommandRequest, writer: ReportWriter, out: BytesWriter, warn
         return _frame_with(label, "error", problem_json(request.problem))
     if isinstance(report, Report) and report.refusal is not None:
         return _frame_with(label, "error", problem_json(final_problem(report.refusal)))
+    if request.warning is not None and isinstance(report, Report) and report.skipped is None:
+        warning = request.warning if report.execution is not None and report.execution.accepted else warning
     if warning is not None:
         return _frame_with(label, "report", {**writer.json(report), "warning": warning})
     if not isinstance(label, bytes):

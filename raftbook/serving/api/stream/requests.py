@@ -50,6 +50,7 @@ from raftbook.serving.api.stream.answers import CborId
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
+from raftbook.vocabulary.commands import Trait, ops_with
 from raftbook.vocabulary.fields import alternatives
 from raftbook.vocabulary.stamps import Stamp
 
@@ -106,8 +107,10 @@ _ENVELOPE: Final[Any] = msgspec.defstruct(
     bases=(Form,),
     kw_only=True,
 )
-_ORDER_FRAMES: Final[Any] = reduce(or_, [form_of(op, _ENVELOPE) for op in ("new", "cancel", "replace")])
-_decode_order_frame: Final = msgspec.json.Decoder(_ORDER_FRAMES).decode
+_PLAIN_OPERATIONS: Final = sorted(ops_with(Trait.OWN_ACCOUNTS) - {"new_list"})
+"""The frequent commands, which a node takes as they are. It checks the exits of a list first."""
+_PLAIN_FRAMES: Final[Any] = reduce(or_, [form_of(op, _ENVELOPE) for op in _PLAIN_OPERATIONS])
+_decode_plain_frame: Final = msgspec.json.Decoder(_PLAIN_FRAMES).decode
 _ID_AT: Final[int] = _ENVELOPE.__struct_fields__.index("request_id")
 _JSON: Final = Encoding.JSON
 _random_id: Final = random_client_order_id
@@ -126,7 +129,7 @@ def read_plain_commands(messages: Sequence[bytes], first: int) -> list[CommandRe
 
 
 def read_plain_command(data: bytes) -> CommandRequest | None:
-    """The fast path: decodes a JSON order, cancel or replace in one pass, with the same checks as any command.
+    """The fast path: decodes a JSON order, cancel or transfer in one pass, with the same checks as any command.
 
     Returns None for other frames and for invalid ones. Those go to `read_frame`, which finds the request id for the
     error.
@@ -134,7 +137,7 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
     if len(data) > MAX_COMMAND_JSON_BYTES:
         return None
     try:
-        form = _decode_order_frame(data)
+        form = _decode_plain_frame(data)
         given = _values_of(form)
         command = command_from_values(type(form), given, _random_id)
         wait, wait_s = given[_ID_AT + 1], given[_ID_AT + 2]
