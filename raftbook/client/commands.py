@@ -30,13 +30,11 @@ from raftbook.client.arguments import (
     shortened,
     texts,
 )
-from raftbook.client.batch_sender import Mode, Terms
+from raftbook.client.batch_sender import Mode
 from raftbook.client.connection import READ_WAIT_S, Connected
-from raftbook.client.outgoing import is_definite
 from raftbook.client.own_ids import AccountLike, IdLike
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S
-from raftbook.client.submitting import Submitting
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import document_of
 from raftbook.client.transport.search import send_once
@@ -108,7 +106,7 @@ class Commands(Connected):
         "100.25", "quantity": "5"}`. A new order without a `client_order_id` gets a random one. Raises the errors of
         `submit_many`.
 
-        Orders, cancels and replaces that follow each other within 10 seconds go over a WebSocket, in binary.
+        Commands that follow each other within 10 seconds share a WebSocket.
         """
         (report,) = await self.submit_many([command], wait_s=wait_s)
         return report
@@ -160,7 +158,7 @@ class Commands(Connected):
             TypeError: `commands` is not a list of commands.
         """
         documents = await self._connection.filled(self._connection.documents(commands))
-        return await self._connection.deliver(documents, float(wait_s)) if documents else []
+        return await self._connection.submit(documents, float(wait_s)) if documents else []
 
     async def submit_once(
         self, commands: Sequence[CommandLike], *, wait_s: float = 0.0, busy_timeout_s: float | None = None
@@ -180,18 +178,7 @@ class Commands(Connected):
             ProblemError: the node refused the request. None of the commands will run.
         """
         documents = await self._connection.filled(self._connection.documents(commands))
-        await self._connection.choose_node()
-        patience_s = self._connection.timeout_s if busy_timeout_s is None else busy_timeout_s
-        terms = Terms(Mode.ONCE, len(documents), float(wait_s), patience_s, self._connection.timeout_s)
-        with self._connection.leader.sending() as reported:
-            reports = await Submitting(self._connection.http, self._connection.nodes, self._connection.pending).deliver(
-                documents, terms
-            )
-            if not all(map(is_definite, reports)):
-                self._connection.leader.doubt()
-            elif reports:
-                reported(reports[-1])
-        return reports
+        return await self._connection.submit(documents, float(wait_s), Mode.ONCE, busy_timeout_s)
 
     async def collect(self, origin: str, first_sequence: int, count: int, *, wait_s: float = 0.0) -> list[Report]:
         """Returns the reports of `count` consecutive submissions. Waits up to `wait_s` for pending ones.
@@ -269,7 +256,7 @@ class Commands(Connected):
         if account is not UNSET:
             return await self.submit({**command, **account_field(account)})
         command["account"] = await self._connection.needed_account()
-        (report,) = await self._connection.deliver(self._connection.documents([command]), DEFAULT_WAIT_S)
+        (report,) = await self._connection.submit(self._connection.documents([command]), DEFAULT_WAIT_S)
         return report
 
     async def replace(

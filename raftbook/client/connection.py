@@ -31,7 +31,8 @@ from raftbook.client.arguments import (
     number_text,
 )
 from raftbook.client.batch_sender import Mode, Terms
-from raftbook.client.order_lines import OrderLines
+from raftbook.client.order_lines import Lines
+from raftbook.client.outgoing import is_definite
 from raftbook.client.own_account import OwnAccount
 from raftbook.client.own_ids import AccountLike, IdLike
 from raftbook.client.pending import PendingCommands
@@ -118,13 +119,14 @@ class ClusterConnection:
         self.feed_pools = PerLoop(FeedPool)
         self._learning = PerLoop(SharedRequest[object])
         self._learning_later = PerLoop(LaterRequest)
-        self.lines = PerLoop(partial(OrderLines, self.http)) if transport is None else None
+        self.lines = PerLoop(partial(Lines, self.http)) if transport is None else None
+        self.submitting = Submitting(self.http, self.nodes, self.pending, self.lines)
 
     async def aclose(self) -> None:
         """Closes all connections, feeds and sessions."""
         async with AsyncExitStack() as closing:  # The stack runs these in reverse order, even if one is canceled.
             if self.lines is not None:
-                closing.push_async_callback(self.lines.close, OrderLines.close)
+                closing.push_async_callback(self.lines.close, Lines.close)
             closing.push_async_callback(self.http.aclose)
             closing.push_async_callback(self._learning_later.close, LaterRequest.close)
             await self.leader.close()
@@ -142,6 +144,7 @@ class ClusterConnection:
         other.nodes = Nodes(list(checked_urls), are_all=True)
         other.leader = LeaderPreference(self.http, other.nodes)
         other.pending = PendingCommands(self.http)
+        other.submitting = Submitting(self.http, other.nodes, other.pending, self.lines)
         other.fetcher = Fetcher()
         return other
 
@@ -162,16 +165,24 @@ class ClusterConnection:
             left_s = max(0.0, deadline - clock())
             return await self.ask(path, {**asked, "wait_s": f"{left_s:.3f}"}, left_s)
 
-    async def deliver(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> list[Report]:
-        """Sends commands that `documents` and `filled` have prepared, and returns their definite reports."""
+    async def submit(
+        self,
+        documents: Sequence[Mapping[str, object]],
+        wait_s: float,
+        mode: Mode = Mode.CALL,
+        busy_s: float | None = None,
+    ) -> list[Report]:
+        """Runs a call with results of `documents` and `filled`, at a node that stays the client's until it ends."""
         await self.choose_node()
-        submitting = Submitting(self.http, self.nodes, self.pending, self.lines)
-        terms = Terms(Mode.CALL, len(documents), wait_s, self.timeout_s, self.timeout_s)
+        terms = Terms(mode, len(documents), wait_s, self.timeout_s if busy_s is None else busy_s, self.timeout_s)
         with self.leader.sending() as reported:
-            reports = await submitting.deliver(documents, terms)
-            reported(reports[-1])
-            if self.http.outcomes.strays:
-                await submitting.cancel_strays(documents, reports, terms)
+            reports = await self.submitting.call(documents, terms)
+            if mode is Mode.ONCE and not all(map(is_definite, reports)):
+                self.leader.doubt()
+            elif reports:
+                reported(reports[-1])
+            if mode is Mode.CALL and self.http.outcomes.strays:
+                await self.submitting.cancel_strays(documents, reports, terms)
         return reports
 
     def documents(self, commands: Iterable[CommandLike]) -> list[Mapping[str, object]]:
@@ -179,10 +190,13 @@ class ClusterConnection:
 
     @contextmanager
     def pipeline(self, window: int, batch: int, stall_timeout_s: float) -> Iterator[Pipeline]:
-        submitting = Submitting(self.http, self.nodes, self.pending)
         terms = Terms(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self.timeout_s)
-        with submitting.sender(terms) as sender, self.leader.sending() as reported:
-            yield Pipeline(submitting, sender, window, reported, self.filled)
+        sender = self.submitting.open_sender(terms)
+        try:
+            with self.leader.sending() as reported:
+                yield Pipeline(self.submitting, sender, window, reported, self.filled)
+        finally:
+            self.submitting.close_sender(sender)
 
     async def needed_account(self, account: AccountLike = UNSET) -> str:
         name = await self.own.name(self.get) if account is UNSET else self.account(account)

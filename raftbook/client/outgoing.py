@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from raftbook.client.arguments import Forwarded, missing_id, named_order_ids
 from raftbook.client.transport.failures import cause_of
-from raftbook.errors import OutcomeUnknownError
+from raftbook.errors import InvalidCommandError, OutcomeUnknownError
 from raftbook.formats.json import value_of_field
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.commands import TABLE
@@ -21,6 +23,15 @@ LIFETIME_S: Final = 5.0
 _MAY_BE_REPEATED: Final = frozenset(row.op for row in TABLE if row.may_repeat)
 _OF_ORDERS: Final = frozenset({"new", "cancel", "replace"})
 _OF_LISTS: Final = frozenset({"new_list"})
+
+
+def encoded(commands: object) -> bytes:
+    """Returns JSON for one or several commands. Raises InvalidCommandError if a value cannot be written as JSON."""
+    try:
+        return msgspec.json.encode(commands)
+    except (TypeError, ValueError, OverflowError, RecursionError) as error:
+        detail = f"a command cannot be written as JSON ({error}); give numbers and text only"
+        raise InvalidCommandError(detail) from error
 
 
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:
@@ -95,26 +106,25 @@ def submission_of(report: Report) -> tuple[str, int]:
 class Outgoing:
     """One command in a Sender. It ends with a `report` or an `error`."""
 
+    is_new = True
+    """Whether it still needs its time limit and its stamp."""
+    times_sent = 0
+    is_in_flight = may_be_taken = is_done = False
+    is_followed = False
+    """Whether the sender polls for the final report of the copy that a node has reported as `pending`."""
+    report: Report | None = None
+    error: BaseException | None = None
+    pending: Report | None = None
+    """The latest pending report."""
+    copies: tuple[tuple[str, int], ...] = ()
+    """The origin and sequence of each pending copy without a stamp."""
+    misses = 0
+    """The number of nodes that no longer had its report."""
+
     def __init__(self, document: Mapping[str, object]) -> None:
         self.given = self.document = document
         self.is_forwarded = type(document) is Forwarded
         self.stamp = document.stamp if type(document) is Forwarded else None
-        self.is_new = True
-        """Whether it still needs its time limit and its stamp."""
-        self.times_sent = 0
-        self.is_in_flight = False
-        self.is_followed = False
-        """Whether the sender polls for the final report of the copy that a node has reported as `pending`."""
-        self.may_be_taken = False
-        self.is_done = False
-        self.report: Report | None = None
-        self.error: BaseException | None = None
-        self.pending: Report | None = None
-        """The latest pending report."""
-        self.copies: tuple[tuple[str, int], ...] = ()
-        """The origin and sequence of each pending copy without a stamp."""
-        self.misses = 0
-        """The number of nodes that no longer had its report."""
 
     @property
     def is_in_doubt(self) -> bool:

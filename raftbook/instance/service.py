@@ -176,7 +176,7 @@ class _InstanceChannel(ForwardingChannel):
 
     @property
     def outstanding(self) -> int:
-        return self._outstanding + (0 if self._relay is None else self._relay.relayed)
+        return self._outstanding + (0 if self._relay is None else len(self._relay.relayed))
 
     def _new_session(self, upstream: Upstream, max_outstanding: int) -> Session:
         make = partial(Relay, self._venue, self.client.outlet, self._expect, lambda: self._outstanding > 0)

@@ -72,10 +72,10 @@ def test_canceling_an_unknown_order_names_the_account_that_was_searched(run):
 
 def test_an_automatic_retry_after_a_lost_answer_is_not_shown_as_a_duplicate(run, monkeypatch):
     monkeypatch.setattr("raftbook.client.transport.http.HttpExchange.takes_stamps", lambda *_: False)
-    post, lost = Submitting._post, set()
+    post, lost = Submitting._over_http, set()
 
-    async def loses_the_first_answer(self, request):
-        reports = await post(self, request)
+    async def loses_the_first_answer(self, request, *more):
+        reports = await post(self, request, *more)
         if (sent := str(request.commands[0].document)) not in lost:
             lost.add(sent)
             raise LostAnswerError("the connection broke")
@@ -83,7 +83,7 @@ def test_an_automatic_retry_after_a_lost_answer_is_not_shown_as_a_duplicate(run,
 
     order = (*BUY, "--symbol", "ACME", "--account", "patient", "-o", "table")
     assert "duplicate" not in run(*order, "--client-order-id", "mine").stdout
-    monkeypatch.setattr(Submitting, "_post", loses_the_first_answer)
+    monkeypatch.setattr(Submitting, "_over_http", loses_the_first_answer)
     for more in ((), ("--take-profit", "2")):
         result = run(*order, *more)
         assert (result.exit_code, "duplicate" in result.stdout) == (0, False), result.output

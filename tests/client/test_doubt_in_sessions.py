@@ -8,7 +8,8 @@ from contextlib import nullcontext
 import pytest
 
 from raftbook.client.arguments import Forwarded
-from raftbook.client.order_lines import Line, OrderLines
+from raftbook.client.batch_sender import PlannedRequest
+from raftbook.client.order_lines import Line, Lines, request_of
 from raftbook.client.session import Session
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.failures import LostAnswerError
@@ -47,7 +48,6 @@ async def moment():
 
 class Socket(Connection):
     is_open = True
-    send_orders = Connection.send_all
 
     def __init__(self, url=N1):
         super().__init__()
@@ -450,7 +450,7 @@ class TestWaitingForPendingCommands:
 class TestWebSocketOrderEntry:
     async def test_binary_and_json_requests_both_carry_the_timeout_and_the_stamp(self):
         line, raw = Line(socket := Socket(), print), order_bytes(new("a"))
-        await line.send([(1, "a", 1.2341, raw, STAMP), (2, "b", 1.2341, {}, STAMP)])
+        await line.write([request_of(1, 1.2341, raw, STAMP), request_of(2, 1.2341, {}, STAMP)])
         assert socket.sent == [
             encode_request(1, 1234, raw, STAMP),
             {"request_id": 2, "wait_s": 1.234, "stamp": "1.2.1.9"},
@@ -459,7 +459,7 @@ class TestWebSocketOrderEntry:
     async def test_stray_websocket_messages_do_not_complete_a_waiting_command(self):
         strays = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
         socket, answers = Connection(*strays, {"request_id": [1]}, {**problem(401), "type": "error"}), {}
-        await (line := Line(socket, answers.__setitem__)).send([(1, "a", 1, {}, None)])
+        (line := Line(socket, answers.__setitem__)).waiting[1] = "a"
         with pytest.raises(ProblemError, match="says no"):
             await line.read()
         assert not answers
@@ -471,19 +471,20 @@ class TestWebSocketOrderEntry:
             raise StreamEndedError("gone")
 
         (socket := Socket()).send = fail
-        await (line := Line(socket, print)).send([(number, "a", 1, {}, None) for number in (1, 2)])
+        (line := Line(socket, print)).waiting |= {1: "a", 2: "b"}
+        await line.write([{}, {}])
         assert (line.left.result(), [*line.waiting]) == ("gone", [1, 2])
 
     @pytest.fixture
     async def submit(self, monkeypatch):
         """Submits a lone order to an instance, which gives this answer. None means that HTTP is to take it."""
-        socket, lines = Socket(), OrderLines(ScriptedNodes().http)
+        socket, venue = Socket(), ScriptedNodes(urls=[N1], has_stamps=True)
+        lines, venue.nodes.is_instance = Lines(venue.http), True
         monkeypatch.setattr("raftbook.client.order_lines.open_connection", lambda *_, **__: asyncio.sleep(0, socket))
 
         async def submit(answer, stamp=STAMP, wait_s=0.5):
-            call = asyncio.create_task(
-                lines.submit(N1, outgoing(new("a"), stamp=stamp), wait_s, 2, 3, is_instance=True)
-            )
+            request = PlannedRequest(N1, [outgoing(new("a"), stamp=stamp)], wait_s, 2, None, 0, 3)
+            call = asyncio.create_task(lines[N1].submit(request, venue.nodes))
             await moment()
             if socket.sent:
                 assert socket.sent[0].items() >= {**new("a"), "stamp": "1.2.1.9", "wait_s": wait_s}.items()

@@ -321,15 +321,15 @@ async def test_pipelined_commands_do_not_expire_when_the_report_consumer_blocks_
 
 @pytest.mark.usefixtures("without_stamps")
 async def test_a_pipeline_warns_when_its_own_resend_may_have_caused_a_duplicate(client, nodes, monkeypatch):
-    post = Submitting._post
+    post = Submitting._over_http
 
-    async def loses_answers_of_the_first_node(self, request):
-        reports = await post(self, request)
+    async def loses_answers_of_the_first_node(self, request, *more):
+        reports = await post(self, request, *more)
         if request.url == nodes.first:
             raise LostAnswerError("it broke")
         return reports
 
-    monkeypatch.setattr(Submitting, "_post", loses_answers_of_the_first_node)
+    monkeypatch.setattr(Submitting, "_over_http", loses_answers_of_the_first_node)
     for warning in (MAY_BE_OWN_COPY, None):
         ((_, report),) = [one async for one in client.pipeline([new("a1")])]
         assert (report["duplicate"], report.get("warning")) == (True, warning)

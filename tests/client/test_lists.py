@@ -46,7 +46,7 @@ async def test_after_a_lost_answer_every_submit_method_advises_how_to_retry_safe
     async def lose(*_, **__):
         raise LostAnswerError("it broke")
 
-    monkeypatch.setattr(Submitting, "_post", lose)
+    monkeypatch.setattr(Submitting, "_over_http", lose)
     for command, advice in (
         ({"op": "new_list", **bracket(None)}, "the same client_list_id, here cl-"),
         ({"op": "cancel_all"}, "check what they have changed"),

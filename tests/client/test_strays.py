@@ -19,7 +19,7 @@ class SlowNetwork:
     def __init__(self, client) -> None:
         self._client, self._fetch, self._held = client, client._connection.http._fetch, []
         self.is_holding, self.arrives_after, self.sent = False, None, []
-        client._connection.http._fetch, client._connection.lines = self._send, None
+        client._connection.http._fetch, client._connection.submitting._lines = self._send, None
 
     async def _send(self, url, request):
         if request.method == "POST" and self.is_holding:

@@ -87,7 +87,7 @@ def writable():
 @pytest.mark.parametrize("kind", ["TEXT", "BINARY"])
 async def test_the_websockets_library_parses_the_frames_that_the_client_writes(kind):
     (client, server), messages = writable(), [b"a" * size for size in (0, 1, 125, 126, 65_535)]
-    assert [client.write(messages, is_text=kind == "TEXT") for _ in range(2)] == [True, True]
+    assert [client.write([(one, kind == "TEXT") for one in messages]) for _ in range(2)] == [True, True]
     first, second = (call.args[0] for call in client.transport.write.call_args_list)
     assert first != second, "each frame has a new mask"
     server.receive_data(first)
@@ -103,7 +103,7 @@ async def test_the_fast_write_path_declines_long_messages_and_full_or_closing_so
         client.pause_writing()
     if obstacle == "a close frame":
         client.protocol.send_close()
-    assert not client.write([b"a", bytes(65_536 if obstacle == "a long message" else 1)], is_text=False)
+    assert not client.write([(b"a", False), (bytes(65_536 if obstacle == "a long message" else 1), False)])
     client.transport.write.assert_not_called()
 
 

@@ -76,6 +76,21 @@ async def leave_throttling_proxy(http: HttpExchange, nodes: Nodes) -> None:
                 nodes.move_on(url, to=await first_ready(http, others, is_urgent=False))
 
 
+async def leave_if_failed(http: HttpExchange, nodes: Nodes, url: str) -> None:
+    """Waits until another node is ready while the one at `url` is not, and then moves the client there."""
+    for rounds in count(1):
+        other = await another_ready_node(http, nodes, url)
+        if not await is_ready(http, url, http.probe_s(other) + READY_TIMEOUT_S):
+            nodes.hangs[url] += 1
+            nodes.move_on(url, to=other)
+            return
+        await asyncio.sleep(probe_pause_s(rounds))
+
+
+def not_ready(url: str) -> LostAnswerError:
+    return LostAnswerError(f"{url} did not answer, and is not ready")
+
+
 class NodeWatch:
     """A context manager that watches the node at `url` while its block waits for that node.
 
@@ -99,22 +114,16 @@ class NodeWatch:
         try:
             await self._limit.__aexit__(kind, error, None)
         except TimeoutError:
-            raise LostAnswerError(f"{self._url} did not answer, and is not ready") from None
+            raise not_ready(self._url) from None
 
     def _start(self) -> None:
         if len(self._nodes) > 1:
             self._watching = asyncio.create_task(self._watch(), name="watch the node")
 
     async def _watch(self) -> None:
-        self._nodes.move_on(self._url, to=await self._better_node())
+        await self._leave()
         if self._interrupts:
             self._limit.reschedule(0)
 
-    async def _better_node(self) -> str:
-        rounds = count(1)
-        while True:
-            other = await another_ready_node(self._http, self._nodes, self._url)
-            if not await is_ready(self._http, self._url, self._http.probe_s(other) + READY_TIMEOUT_S):
-                self._nodes.hangs[self._url] += 1
-                return other
-            await asyncio.sleep(probe_pause_s(next(rounds)))
+    async def _leave(self) -> None:
+        await leave_if_failed(self._http, self._nodes, self._url)

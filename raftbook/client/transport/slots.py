@@ -7,13 +7,23 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
+
+from msgspec import Struct
 
 from raftbook.client.transport.pacing import Window
-from raftbook.client.transport.timeouts import running_timeout
+from raftbook.client.transport.timeouts import TIMEOUT_STEPS
 from raftbook.errors import RaftbookError, UnreachableError
 
 _T = TypeVar("_T")
+_STEP_S: Final = 0.1
+
+
+class _Waiter(Struct):
+    slot: asyncio.Future[bool]
+    limit_s: float
+    left_s: float
+    counted_at: float
 
 
 class Slots:
@@ -27,30 +37,44 @@ class Slots:
 
         Each change restarts the waiting callers' timeouts.
         """
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._waiting: deque[_Waiter] = deque()
+        self._timer: asyncio.TimerHandle | None = None
+        """The one timer of all waiting callers."""
 
     async def take(self, limit_s: float) -> bool:
         """Waits for a slot, which the caller must give back. Returns False after `limit_s` without `progress`."""
         if self.running < self.window.size and not self._waiting:
             self.running += 1
             return True
-        self._waiting.append(slot := asyncio.get_running_loop().create_future())
+        loop = asyncio.get_running_loop()
+        slot: asyncio.Future[bool] = loop.create_future()
+        self._waiting.append(_Waiter(slot, limit_s, limit_s, loop.time()))
+        self._timer = self._timer or loop.call_later(_STEP_S, self._count_waits, self.progress)
         try:
-            with suppress(TimeoutError):
-                async with running_timeout(limit_s, lambda: self.progress):
-                    await slot
+            return await slot
         except BaseException:
-            if not (slot.cancel() or slot.cancelled()):  # The slot was granted just as the caller was canceled.
+            if not (slot.cancel() or slot.cancelled()) and slot.result():  # It was granted just as the wait ended.
                 self.give_back()
             raise
-        return not slot.cancelled()
+
+    def _count_waits(self, progress: int) -> None:
+        """Ends the waits that are over. As in `running_timeout`, a blocked loop uses up only a part of each."""
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        for one in self._waiting:
+            waited_s, one.counted_at = min(now - one.counted_at, max(_STEP_S, one.limit_s / TIMEOUT_STEPS)), now
+            one.left_s = one.left_s - waited_s if progress == self.progress else one.limit_s
+            if one.left_s < _STEP_S / 2 and not one.slot.done():
+                one.slot.set_result(False)
+        self._waiting = deque(one for one in self._waiting if not one.slot.done())
+        self._timer = loop.call_later(_STEP_S, self._count_waits, self.progress) if self._waiting else None
 
     def give_back(self) -> None:
         self.running -= 1
         while self._waiting and self.running < self.window.size:
-            if not (slot := self._waiting.popleft()).done():
+            if not (slot := self._waiting.popleft().slot).done():
                 self.running += 1
-                slot.set_result(None)
+                slot.set_result(True)
         if not self.running:
             self.window.reset()
 

@@ -14,24 +14,23 @@ _BLOCKED_S: Final = 2.0
 
 
 @asynccontextmanager
-async def running_timeout(limit_s: float, progress: Callable[[], int] = int) -> AsyncIterator[None]:
+async def running_timeout(limit_s: float) -> AsyncIterator[None]:
     """Like asyncio.timeout, but a program that blocks the event loop once does not make it expire.
 
-    It counts TIMEOUT_STEPS short timers, and a blocked loop delays only one of them. The count starts again whenever
-    `progress()` has changed.
+    It counts TIMEOUT_STEPS short timers, and a blocked loop delays only one of them.
     """
     loop = asyncio.get_running_loop()
     timer: asyncio.TimerHandle
 
-    def step(left: int, seen: int) -> None:
+    def step(left: int) -> None:
         nonlocal timer
-        if left := left if seen == progress() else TIMEOUT_STEPS:
-            timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, left - 1, progress())
+        if left:
+            timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, left - 1)
         else:
             timeout.reschedule(loop.time())
 
     async with asyncio.timeout(None) as timeout:
-        timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, TIMEOUT_STEPS - 1, progress())
+        timer = loop.call_later(limit_s / TIMEOUT_STEPS, step, TIMEOUT_STEPS - 1)
         try:
             yield
         finally:

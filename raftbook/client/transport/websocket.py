@@ -97,13 +97,13 @@ class WebSocket(ClientConnection):
         self.send_data()
         self.transport.abort()
 
-    def write(self, messages: Sequence[bytes], *, is_text: bool) -> bool:
-        """Sends short messages in one write, if the socket is open and has room. After False, use `send` for all."""
+    def write(self, messages: Sequence[tuple[bytes, bool]]) -> bool:
+        """Sends short (message, is text) in one write, if the socket is open and has room. After False, use `send`."""
         if self.paused or self.protocol.state is not OPEN or self.transport.is_closing():
             return False
-        first, pieces = _FINAL | (_TEXT if is_text else _BINARY), []
-        for message in messages:
-            size, mask = len(message), secrets.token_bytes(4)
+        pieces, masks = [], secrets.token_bytes(4 * len(messages))
+        for place, (message, is_text) in enumerate(messages):
+            first, size, mask = _FINAL | (_TEXT if is_text else _BINARY), len(message), masks[4 * place : 4 * place + 4]
             if size < _LENGTH_OF_16_BITS:
                 head = bytes((first, _MASKED | size))
             elif size < 1 << 16:

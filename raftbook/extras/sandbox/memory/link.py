@@ -12,15 +12,16 @@ import msgspec
 from websockets.frames import Frame
 from websockets.protocol import Protocol, Side
 
+from raftbook.client.batch_sender import Mode
 from raftbook.client.client import RaftbookClient
 from raftbook.client.connection import ClusterConnection
-from raftbook.client.outgoing import Outgoing, outcome_unknown
-from raftbook.client.submitting import encoded
+from raftbook.client.outgoing import Outgoing, encoded, outcome_unknown
+from raftbook.client.submitting import Submitting
 from raftbook.client.transport.answers import Answer, answer_of, refusal
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import may_have_been_taken
-from raftbook.client.transport.stream_connection import StreamConnection, StreamEndedError, Streams
+from raftbook.client.transport.stream_connection import Message, StreamConnection, StreamEndedError, Streams
 from raftbook.errors import UnreachableError
 from raftbook.extras.sandbox.memory.calls import Calls
 from raftbook.extras.sandbox.memory.service import NODE, MemoryService
@@ -57,9 +58,18 @@ class _MemoryConnection(ClusterConnection):
     def __init__(self, link: _Link, account: str | None) -> None:
         super().__init__([URL], account=account, transport=httpx2.AsyncBaseTransport(), proxy="")
         self.http = self.link = link
+        self.submitting = Submitting(link, self.nodes, self.pending)
         self.nodes.learn(())
 
-    async def deliver(self, documents: Sequence[Mapping[str, object]], wait_s: float) -> list[Report]:  # noqa: ARG002
+    async def submit(
+        self,
+        documents: Sequence[Mapping[str, object]],
+        wait_s: float,
+        mode: Mode = Mode.CALL,
+        busy_s: float | None = None,
+    ) -> list[Report]:
+        if mode is not Mode.CALL:
+            return await super().submit(documents, wait_s, mode, busy_s)
         calls = self.link.calls_at(self.nodes.current)
         status, log_index, _, body = await calls.call("POST", "/v1/commands", (), encoded(documents))
         if status != 200:
@@ -181,8 +191,8 @@ class _Connection(StreamConnection):
 
     # The client's end.
 
-    async def _send(self, messages: Sequence[bytes], *, is_text: bool) -> None:
-        for message in messages:
+    async def _send(self, messages: Sequence[Message]) -> None:
+        for message, is_text in messages:
             await self._finish_tasks()
             if self._ended_by is not None:
                 raise self._ended_by
