@@ -277,7 +277,8 @@ async def test_a_round_waits_until_the_child_processes_of_the_nodes_are_idle(tmp
 @pytest.mark.long
 async def test_the_participants_benchmark_reports_order_rates_and_book_latency(bench):
     small = bench._replace(participants=6, seconds=0.2, rounds=1, shortest_round_s=0.2)
-    *rates, shown, between, through, of_client, of_instance = await participants.measure_participants(small)
+    *rates, calls, shown, between, through, of_client, of_instance = await participants.measure_participants(small)
+    assert min(calls.figures["orders_per_s"], calls.figures["transfers_per_s"]) > 0
     assert [(one.figures["participants"], one.figures["orders_per_s"] > 0) for one in rates] == [(2, True)] * 2
     assert len(shown.times_s) == 20
     assert min(*shown.times_s, between.figures["p50_ms"], through.figures["orders_per_s"]) > 0

@@ -33,6 +33,7 @@ _COPY: Final = ("copy", "a follower copies trades")
 _CLIENTS, _LIVE_BOOKS, _BOOK_DELAY = (("participants", name) for name in participants.STEPS)
 _INSTANCE_RATE: Final = ("participants", participants.THROUGH_INSTANCES)
 _INSTANCE_DELAY: Final = ("participants", participants.BETWEEN_INSTANCES)
+_CALLS: Final = ("participants", participants.PLAIN_CALLS)
 _UNITS: Final = {
     "_per_s$|_to_|elections|connections": "",
     "_us_": " µs",
@@ -274,13 +275,21 @@ def _distance(of: Figures) -> str:
     )
 
 
+def _plain_calls(of: Figures) -> list[tuple[str, str]]:
+    if _CALLS[1] not in of.results["parts"][_CALLS[0]]:
+        return []
+    title = f"calls of `buy()` and `sell()` a second from one Python program, {participants.CALLS_AT_ONCE} at a time"
+    return [(title, f"{of.plain(_CALLS, 'orders_per_s')} (`transfer()`: {of.plain(_CALLS, 'transfers_per_s')})")]
+
+
 def _readme(of: Figures) -> str:
     def beside_etcd(place: Place, figure: str) -> str:
         return f"{of.plain(place, figure)} (etcd: {of.plain(place, f'etcd_{figure}')})"
 
     headlines = _table(
         ("", ""),
-        ("orders a second in JSON, 512 outstanding", beside_etcd(_RATE["JSON"], "orders_per_s")),
+        ("orders a second from a load generator, in JSON, 512 outstanding", beside_etcd(_RATE["JSON"], "orders_per_s")),
+        *_plain_calls(of),
         ("median latency of one order at a time", beside_etcd(_LATENCY["JSON"], "p50_ms")),
         ("median time from one instance's order to another's book", of.plain(_INSTANCE_DELAY, "p50_ms")),
         ("time without answers after the leader was killed under load", of.plain(_KILLED, "p50_ms")),

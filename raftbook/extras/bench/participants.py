@@ -6,7 +6,7 @@ import asyncio
 import gc
 import time
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from itertools import count, cycle
 from random import Random
@@ -33,6 +33,10 @@ STEPS: Final = ("sessions", "sessions with books", "until all books show an orde
 BETWEEN_INSTANCES: Final = "until another instance shows an order"
 THROUGH_INSTANCES: Final = "a session through instances"
 INSTANCE_OUTSTANDING: Final = 200
+PLAIN_CALLS: Final = "plain calls of one client"
+CALLS_AT_ONCE: Final = 256
+_MOST_CALLS: Final = 80_000
+"""The most calls of one kind in a round, since a venue remembers a limited number of transfers."""
 _OUTSTANDING: Final = 25
 _ORDERS_PER_S: Final = 100
 _NODES: Final = "The three nodes have fsync and money, but neither TLS nor keys"
@@ -51,9 +55,14 @@ async def measure_participants(bench: Bench) -> list[Measurement]:
         for name in STEPS[:2] * bench.rounds:
             bench.announce(name)
             rounds[name].append(await _rate(cluster, accounts[::5], bench.round_s, has_books=name == STEPS[1]))
+        calls = []
+        for _ in range(bench.rounds):
+            bench.announce(PLAIN_CALLS)
+            calls.append(await _plain_calls(cluster, accounts, bench.round_s))
     how = f"Each session has {_OUTSTANDING} commands outstanding. {_WHERE}. {bench.about_rounds}"
     return [
         *(over_rounds(name, how, figures) for name, figures in rounds.items()),
+        over_rounds(PLAIN_CALLS, f"{CALLS_AT_ONCE} calls at a time. {_NODES}. {bench.about_rounds}", calls),
         shown,
         *between,
         *await measure_costs(bench),
@@ -132,6 +141,32 @@ async def _rate_of(
         "orders_per_s": round(orders / took_s),
         "client_cpu_us_per_order": round(1e6 * cpu_s / orders, 1),
     }
+
+
+async def _plain_calls(cluster: LocalCluster, accounts: Sequence[str], seconds: float) -> dict[str, float]:
+    """Measures the calls that an app makes: `buy` and `sell`, of which every second one trades, and `transfer`."""
+
+    def order(number: int) -> Awaitable[Report]:
+        enter = client.buy if number % 2 else client.sell
+        return enter(SYMBOL, 1, price=100, account=accounts[number % len(accounts)])
+
+    def transfer(number: int) -> Awaitable[Report]:
+        payer, payee = accounts[number % len(accounts)], accounts[(number + 1) % len(accounts)]
+        return client.transfer(payer, payee, "USD", "1.25", reference=number)
+
+    async def rate_of(call: Callable[[int], Awaitable[Report]]) -> int:
+        async def caller() -> None:
+            while time.perf_counter() < began_at + seconds and (number := next(_ids)) < first + _MOST_CALLS:
+                executed.append(_index_of(await call(number)))
+
+        nodes = await nodes_of(cluster)
+        executed, first, began_at = list[int](), next(_ids), time.perf_counter()
+        await asyncio.gather(*(caller() for _ in range(CALLS_AT_ONCE)))
+        return round(len(executed) / (await until_at_rest(nodes) - began_at))
+
+    async with RaftbookClient(*cluster.urls.values()) as client:
+        await client.book(SYMBOL, consistency="linearizable")
+        return {"orders_per_s": await rate_of(order), "transfers_per_s": await rate_of(transfer)}
 
 
 def _index_of(report: Report) -> int:

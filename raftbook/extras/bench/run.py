@@ -37,7 +37,7 @@ def count_steps(bench: Bench, subjects: Sequence[str], scenarios: Sequence[Scena
         "binance": bench.rounds * len(LOADS) * len(APIS),
         "fix": bench.rounds * len(fix.LOADS),
         "client": 1,
-        "participants": 3 + 4 * bench.rounds,
+        "participants": 3 + 5 * bench.rounds,
         "age": len(ages(bench)),
         "history": -(-bench.trades // 1_000_000) + len(questions(0)) + len(following.STEPS),
     }
