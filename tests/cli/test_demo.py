@@ -37,7 +37,7 @@ def demo(tmp_path):
     def start(*arguments):
         with subprocess.Popen(
             # Whoever starts the tests in the background has SIGINT ignored, and the command would ignore it as well.
-            ["env", "--default-signal=INT", sys.executable, "-m", "cli", "demo", "--no-browser", *arguments],
+            ["env", "--default-signal=INT", sys.executable, "-m", "cli", "demo", *arguments],
             cwd=PROJECT_ROOT,
             env=environment(TMPDIR=str(tmp_path)),
             stdout=subprocess.PIPE,

@@ -43,7 +43,6 @@ def demo(
     kill_leader_every_s: float | None = options.duration(
         "--kill-leader-every", "Kill the leader every S seconds. Default: 6, or never with --keep."
     ),
-    no_browser: bool = options.flag("--no-browser", "Has no effect; no browser is opened."),
     data: str | None = options.text("--data", "FILE", "Replay recorded order flow, such as AMZN_flow_5.csv.gz."),
     seed: int = options.number("--seed", "Seed of the generated orders.", least=0, default=1),
     rate: int | None = options.number(
@@ -67,7 +66,6 @@ def demo(
     """
     from raftbook.extras.local_cluster.local_cluster import run_until_ended
 
-    del no_browser  # No page is opened.
     if keep:
         if seconds is not None or data is not None:
             raise WrongUsageError("--keep runs until Ctrl-C; leave out --seconds and --data")

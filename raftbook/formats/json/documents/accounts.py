@@ -175,7 +175,7 @@ class AccountValue(TypedDict):
     read the ranking.
 
     `omits_contracts` says whether `settled` leaves out any of this account's trades.
-    `prices` has the median price of each market that was used. Nodes of 0.13.0 lack it, and may send a `warning`.
+    `prices` has the median price of each market that was used.
     """
 
     account: AccountName
@@ -184,13 +184,12 @@ class AccountValue(TypedDict):
     unpriced: list[str]
     balances: dict[str, SignedDecimalText | None]
     positions: dict[str, SignedDecimalText | None]
-    prices: NotRequired[dict[str, SignedDecimalText]]
+    prices: dict[str, SignedDecimalText]
     profit: NotRequired[SignedDecimalText | None]
     profit_note: NotRequired[str]
     settled: NotRequired[bool]
     omits_contracts: NotRequired[bool]
     ranking_open: NotRequired[bool]
-    warning: NotRequired[str]
 
 
 class AssetTotals(TypedDict):

@@ -16,7 +16,7 @@ from raftbook.formats.binary import LEVEL_HEADER, SUBPROTOCOL
 from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import Json
 from raftbook.formats.json.decimals import Decimals
-from raftbook.formats.json.market import AT_ONCE_HEADER, FILLS_HEADER, JSON_ANSWERS_HEADER
+from raftbook.formats.json.market import FILLS_HEADER, JSON_ANSWERS_HEADER
 from raftbook.serving.api.reading.proofs import key_in_fields, key_in_headers
 from raftbook.serving.api.stream.answers import write_answers
 from raftbook.serving.api.stream.binary import BinaryOrderEntry
@@ -65,8 +65,7 @@ USUAL_AGE_S: Final = 0.5
 """The last confirmation of a healthy node's state is younger than this."""
 _PING: Final = b'{"op":"ping"}'
 _SUBPROTOCOL_HEADER: Final = "Sec-WebSocket-Protocol"
-_HEADERS: Final = {AT_ONCE_HEADER: "1"}
-_BINARY_HEADERS: Final = {**_HEADERS, _SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
+_BINARY_HEADERS: Final = {_SUBPROTOCOL_HEADER: SUBPROTOCOL, LEVEL_HEADER: str(NEWEST_LEVEL)}
 
 
 class Watches(NamedTuple):
@@ -97,11 +96,11 @@ class Stream:
         offered = list_header_of(request.scope, _SUBPROTOCOL_HEADER.lower().encode()).split(",")
         wants_binary = SUBPROTOCOL in map(str.strip, offered)
         if isinstance(self.exchange_service, NodeExchangeService):
-            headers = {**(_BINARY_HEADERS if wants_binary else _HEADERS), FILLS_HEADER: "1"}
+            headers = {**(_BINARY_HEADERS if wants_binary else {}), FILLS_HEADER: "1"}
             return Upgrade(partial(_Session, self, caller, is_binary=wants_binary), headers)
         if wants_binary and self.exchange_service.relays_binary and JSON_ANSWERS_HEADER in request.headers:
             return Upgrade(partial(_RelayedSession, self, caller, is_binary=False), _BINARY_HEADERS)
-        return Upgrade(partial(_Session, self, caller, is_binary=False), _HEADERS)
+        return Upgrade(partial(_Session, self, caller, is_binary=False))
 
 
 class _Session(Session):
