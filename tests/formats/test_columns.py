@@ -212,7 +212,7 @@ def test_a_high_column_alone_does_not_turn_prices_into_candles(prices):
 
 
 def test_an_unknown_header_row_in_a_roster_is_not_read_as_a_person():
-    assert pasted(people, "Who,Purse\nAnn,5") == [[("Ann", "")]]
+    assert people("Who,Purse\nAnn,5", ["name=Who"]) == [("Ann", "")]
     assert people("Wer,Post\nAnn,a@x.edu", ["name=1", "email=2"]) == [("Ann", "a@x.edu")]
     assert len(people("Ben,n/a\nAnn,a@x.edu", ["name=1"])) == 2
 
@@ -225,11 +225,13 @@ def test_standard_column_names_take_precedence_over_keyword_matches(prices):
 def test_roster_columns_are_recognised_or_the_error_suggests_options_that_work():
     ann = ("Ann", "a@x.edu")
     assert people("Name of the pupil;Work e-mail;Teacher name\nAnn;a@x.edu;Roe") == [ann]
-    assert pasted(people, "Ann;a@x.edu\nBen;b@x.edu") == [[ann, ("Ben", "b@x.edu")]]
-    assert pasted(people, "Ann\nBen") == [[("Ann", ""), ("Ben", "")], [("Ben", "")]]
+    assert people("Ann;a@x.edu\nBen;b@x.edu", ["name=1", "email=2"]) == [ann, ("Ben", "b@x.edu")]
+    assert people("Ann\nBen", ["name=1"]) == [("Ann", ""), ("Ben", "")]
     assert pasted(people, "name,Starting cash\nAnn,5") == [[("Ann", "", "5")], [("Ann", "")]]
     assert pasted(people, "name,USD,Cash (USD)\nAnn,5,6") == [[("Ann", "", "5")], [("Ann", "", "6")]]
-    assert pasted(people, "Ann,1\nBen,2")[0] == people("Class 7\n0,1\nAnn,x\nBen,y", ["name=0"])
+    assert people("Ann,1\nBen,2", ["name=1"]) == people("Class 7\n0,1\nAnn,x\nBen,y", ["name=0"])
+    assert people("70011,Ann\xa0Lee\n70012,Ben", ["id=1", "name=2"]) == [("Ann Lee", "70011"), ("Ben", "70012")]
+    assert people("Ann,Student,a@x.edu\nBen,Student,b@x.edu", ["name=1", "email=3"]) == [ann, ("Ben", "b@x.edu")]
     assert people("Who is it,Post\nAnn,a@x.edu", ['--column "name=Who is it" --column email=Post']) == [ann]
 
 
@@ -335,8 +337,6 @@ def test_options_that_would_fail_are_not_suggested():
         orders("side,qty,price,Company\nsell,300,60,North Wind")
     assert pasted(people, "name,Amount\nAnn,5\nBen,much") == [[("Ann", ""), ("Ben", "")]]
     assert pasted(people, "name,EUR\nAnn,5") == [[("Ann", "")]]
-    assert pasted(people, "70011,Ann\xa0Lee\n70012,Ben") == [[("Ann Lee", "70011"), ("Ben", "70012")]]
-    assert pasted(people, "Ann,Student,a@x.edu\nBen,Student,b@x.edu") == [[("Ann", "a@x.edu"), ("Ben", "b@x.edu")]]
 
 
 @pytest.mark.parametrize(
@@ -551,3 +551,21 @@ def test_unknown_json_keys_get_a_generic_column_hint_if_no_mapping_is_found():
     reader.feed(b'[{"instId":"ACME","side":"buy","sz":"5","px":"99","ordType":"post_only","tdMode":"cash"}]')
     reader.finish()
     assert "--column FIELD=KEY" in reader.notes[0]
+
+
+@pytest.mark.parametrize("units", [",,pcs,USD", "name,buy/sell,[pcs],"])
+def test_a_row_of_units_below_the_names_is_named_as_the_cause(units):
+    fault, order = orders(f"account,side,quantity,price\n{units}\nann,sell,300,60")
+    assert "if it is a row of units, delete it" in fault
+    assert order == SELL | {"account": "ann"}
+
+
+@pytest.mark.parametrize("names", ["Ticket,Shown on the badge,Email", "Ticket,Shown on the badge,Post"])
+def test_advice_on_a_roster_lists_the_columns_with_samples_and_proposes_none(names):
+    chosen = ["name=Shown on the badge", f"email={names.rpartition(',')[2]}"]
+    text = f"{names}\nCorporate,Ben Roe,\nCorporate,Ann Lee,a@x.edu\nStandard,Cy Poe,c@x.edu"
+    with pytest.raises(InvalidCommandError) as refusal:
+        people(text)
+    assert "1 'Ticket' (such as 'Corporate'), 2 'Shown on the badge' (such as 'Ben Roe')" in str(refusal.value)
+    assert "=Ticket" not in str(refusal.value)
+    assert people(text, chosen) == [("Ben Roe", ""), ("Ann Lee", "a@x.edu"), ("Cy Poe", "c@x.edu")]

@@ -15,12 +15,11 @@ from raftbook.extras.classroom.gradebooks import why_no_person
 from raftbook.extras.files.orders.columns import (
     Named,
     Words,
-    look_like_ids,
     options,
     place_named,
     plain_name,
-    proposal,
     read_as,
+    sampled,
 )
 from raftbook.extras.files.orders.rows import Row, below_titles, no_names
 from raftbook.formats.json.typed.typed_numbers import is_number
@@ -188,24 +187,15 @@ def find_header(rows: Sequence[Row], named: Named, notes: list[str]) -> tuple[Ro
     if found:
         notes += read_as(first.cells, found)
         return first, [*named, *((field, first.cells[at]) for at, field in found.items())]
-    columns = [[row.cell(at) for row in (first, *below)] for at in range(len(first.cells))]
-    is_person |= any(map(look_like_ids, columns))
-    ids = [at for at, cells in enumerate(columns) if look_like_ids(cells if is_person else cells[1:])]
-    person = first if is_person or not below else below[0]
-    texts = [at for at in range(len(first.cells)) if may_be_name(person.cell(at)) and at not in emails + ids]
-    # Beside e-mail addresses, a column whose values repeat is a status or a class.
-    texts = [at for at in texts if not emails or 2 * len({*columns[at][1:]}) > len(below) or not below]
-    fields = dict.fromkeys(texts[:1], "name") | dict.fromkeys(emails[:1], "email")
-    fields |= dict.fromkeys([at for at in ids if not ROW_NUMBER.fullmatch(person.cell(at))][:1], "id")
     is_text = "".join("".join(first.cells).split()).isprintable()
     is_table = all(len(row.cells) <= len(first.cells) for row in below) and is_text
-    readings = [(no_names(first), first), (first, person)][: 1 if person is first else 2] if fields and is_table else []
-    if person is not first and _stands_out(first, below):
-        del readings[:1]
-    how = [proposal(row.cells, fields, {at: [one.cell(at)] for at in fields}) for row, one in readings]
-    raise InvalidCommandError(
-        f"there is no row with the column names, such as name,email; {'; or else, '.join(how) or 'add one'}"
-    )
+    how = "add one"
+    if is_table:  # A proposal would be a guess, and a wrong name stays with its account.
+        how += (
+            f", or choose name=COLUMN, email=COLUMN or id=COLUMN {HOW_TO_NAME}. Give a column's name, or its number if "
+            f"line {first.number} is a person; {sampled(first.cells, below[0].cells if below else ())}"
+        )
+    raise InvalidCommandError(f"there is no row with the column names, such as name,email; {how}")
 
 
 def usual_places(names: Sequence[str], rows: Sequence[Row]) -> dict[str, int]:

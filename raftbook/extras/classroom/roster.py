@@ -54,6 +54,7 @@ from raftbook.extras.files.orders.columns import (
     named_columns,
     options,
     plain_name,
+    sampled,
 )
 from raftbook.extras.files.orders.lookalikes import lookalike_in, lookalike_in_names
 from raftbook.extras.files.orders.rows import (
@@ -621,9 +622,10 @@ class _Table:
         if re.search("[?\ufffd]", name):
             raise InvalidCommandError(f"letters of {name!r} were lost; save the roster as CSV UTF-8 or as a workbook")
         if not plain_name(name):
-            texts = [at for at, one in enumerate(self._names) if _may_be_name(row.cell(at)) and not usual_field(one)]
-            how = f"; if another column has the names, give {options(self._names, {texts[0]: 'name'})}" if texts else ""
-            raise InvalidCommandError(f"the row has no name; add it, or delete the row{how}")
+            has_text = any(_may_be_name(row.cell(at)) and not usual_field(one) for at, one in enumerate(self._names))
+            columns = sampled(self._names, row.cells)
+            how = f"; if another column has the names, choose name=COLUMN {HOW_TO_NAME}; {columns}"
+            raise InvalidCommandError(f"the row has no name; add it, or delete the row{how * has_text}")
         if account and IDENTIFIER_PATTERN.fullmatch(account) is None:
             written = row.cell(self._fields["account"])  # Show the cell as written, with any no-break spaces.
             raise InvalidCommandError(

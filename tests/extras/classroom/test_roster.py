@@ -300,7 +300,7 @@ def test_the_user_can_specify_which_columns_to_use():
 
 def test_unclear_rows_or_columns_are_refused_instead_of_skipped_or_guessed():
     for text, columns, words in (
-        ("name,Pupil\n,Ann\nBen,Ben", (), "line 2: the row has no name; .* `--column name=Pupil`"),
+        ("name,Pupil\n,Ann\nBen,Ben", (), "line 2: the row has no name; .* 2 'Pupil' .such as 'Ann'"),
         ("name,Number\n,4711\nBen,4712", (), "line 2: the row has no name"),
         (CLASSROOM, ("name=name",), "line 2: the row has no name.*\nline 4: "),
         ("Ann,student\nBen,student\nCy,student\nDi,student", (), "has no name"),
@@ -519,7 +519,7 @@ def test_currency_signs_alone_need_no_encoding():
 @pytest.mark.parametrize(("currency", "advice"), [("USD", "USD=balance` or `--column skip"), ("EUR", "skip")])
 def test_the_advice_takes_no_currency_for_a_name_and_no_balance_for_another_asset(currency, advice):
     text = f"customerEmail,currency,balance\na@x.edu,USD,5\nb@x.edu,{currency},7"
-    with pytest.raises(InvalidCommandError, match=r"add `--column email=customerEmail`$"):
+    with pytest.raises(InvalidCommandError, match=r"^[^`]* 1 'customerEmail' .such as 'a@x.edu'[^`]*$"):
         people_of(text)
     with pytest.raises(InvalidCommandError, match=f"add `--column {advice}=balance`"):
         people_of(text, "email=customerEmail")

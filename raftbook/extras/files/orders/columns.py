@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import zip_longest
 from typing import Final
 
 from raftbook.errors import InvalidCommandError
@@ -111,6 +112,16 @@ def places_named(names: Sequence[str], named: Named) -> dict[int, str]:
 def listed(names: Sequence[str]) -> str:
     shown = ", ".join(repr(name[:_LONGEST_NAME]) for name in names[:30] if name)
     return f"the columns are {shown or f'1 to {len(names)}'}"
+
+
+def sampled(names: Sequence[str], sample: Sequence[str]) -> str:
+    """Lists the columns by number and name, each with its cell of the row `sample`."""
+    columns = (
+        f"{number} {name[:_LONGEST_NAME]!r}" + f" (such as {cell[:40]!r})" * bool(cell)
+        for number, (name, cell) in enumerate(zip_longest(names[:30], sample[: min(len(names), 30)], fillvalue=""), 1)
+        if name or cell
+    )
+    return f"the columns are {', '.join(columns)}"
 
 
 def options(names: Sequence[str], fields: Mapping[int, str]) -> str:

@@ -45,6 +45,8 @@ class Row(NamedTuple):
     merged: frozenset[int] = frozenset()
     shown: Mapping[int, str] = MappingProxyType({})
     text: str = ""
+    unclear_percents: frozenset[int] = frozenset()
+    """The numbers that show a percent sign without a reason, so that 5% may hold 5 or 0.05."""
 
     @property
     def has_hash(self) -> bool:

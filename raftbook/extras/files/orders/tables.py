@@ -14,7 +14,7 @@ from typing import Final
 
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders.columns import SKIP, Named, options, places_named, plain_name, read_as
+from raftbook.extras.files.orders.columns import SKIP, Named, examples, options, places_named, plain_name, read_as
 from raftbook.extras.files.orders.lines import Line, command_line
 from raftbook.extras.files.orders.market_data import (
     TRADES_OR_ORDERS,
@@ -133,8 +133,10 @@ class Table:
         self._skip_labels()
 
     def lines(self) -> Iterator[Line]:
-        for row in self._orders():
+        for count, row in enumerate(self._orders()):
             try:
+                if not count:
+                    self._refuse_units(row)
                 yield self._line(row)
             except InvalidCommandError as error:
                 # Remember the bad row's order id, or a later cancel of that id would hit an unrelated order.
@@ -146,6 +148,16 @@ class Table:
     def option(self) -> str:
         """Returns `--column` options for the side and operation columns. With them, JSON is read as a table."""
         return options(self._names, {at: self._columns[at] for at in self._sides})
+
+    def _refuse_units(self, row: Row) -> None:
+        """Refuses a row that has no side, and words in place of all its numbers."""
+        words = [cell for at, field in self._columns.items() if field in NUMBERS and (cell := row.cell(at))]
+        has_side = any(side_in("", row.cell(at)) for at in self._sides)
+        if words and not (has_side or self._op(row) in CHANGES or any(map(is_number, words))):
+            raise InvalidCommandError(
+                f"the row has {examples(words)} in place of a number, and no side; if it is a row of units, delete it. "
+                "A unit may stand in the column's name, as in Price (USD)"
+            )
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
@@ -587,6 +599,8 @@ def _fault(row: Row, place: int, field: str) -> str | None:
     written = row.cells[place] if place < len(row.cells) else ""
     if place in row.shown and field in ("account", "symbol"):
         return f"shows {row.shown[place]}, but holds the number {written}; format it as text, and type it again"
+    if place in row.unclear_percents and field.endswith("percent"):
+        return f"holds {written} and shows a %, but is not formatted as a percentage; type it again, such as 5 for 5%"
     return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
 
 

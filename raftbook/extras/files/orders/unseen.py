@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Iterable, Iterator
+from bisect import bisect_right
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from io import BytesIO, StringIO
-from itertools import groupby, product
+from itertools import groupby
 from typing import IO, TYPE_CHECKING, Final, TypeAlias
 from xml.etree.ElementTree import Element, fromstring, iterparse
 from zipfile import ZipFile
@@ -39,11 +40,9 @@ _FORMAT_OF_PERCENT: Final = re.compile(r'(?:"[^"]*"|[\\_*].|[^"\\_*%])*+%')
 PERCENT: Final = "0%"
 _BUILT_IN: Final = {9: PERCENT, 10: PERCENT}
 """The formats that .xlsx and .xlsb know by their numbers, as far as they matter here."""
-_MOST_REPEATS: Final = 1024
-"""In .ods, cell details are recorded only for the first this many columns, and this many repeats of a row.
-
-Without the limit, a few bytes could repeat an error cell endlessly.
-"""
+UNCLEAR_PERCENT: Final = "?%"
+"""Stands for the format of an .ods number that shows a percent sign which neither its type nor its style explains."""
+_OF_FILLED_CELLS: Final = ("value-type", "value", "formula")
 _FREE_CELLS: Final = 1_000_000
 _CELLS_PER_VALUE: Final = 20
 """The values of a sheet may span `_FREE_CELLS`, and this many more for each value."""
@@ -274,16 +273,56 @@ def active_in_ods(package: Package) -> str:
     return next((item.text or "" for item in items if _attributes(item).get("name") == "ActiveTable"), "")
 
 
+class _OdsStyles:
+    """Says what the percent sign of a cell's style means. It learns from the elements that it is shown."""
+
+    def __init__(self) -> None:
+        self._styles: dict[str, dict[str, str]] = {}
+        self._signs: dict[str, str] = {}
+        """By the name of a number format: PERCENT if it shows a hundredfold, or "%" if the sign is only text."""
+        self._column_ends: list[int] = []
+        self._column_styles: list[str] = []
+
+    def learn(self, element: Element) -> None:
+        tag = _local(element.tag)
+        if tag == "style" and (attributes := _attributes(element)).get("family") == "table-cell":
+            self._styles[attributes.get("name", "")] = attributes
+        elif tag == "percentage-style" or (tag == "number-style" and "%" in "".join(element.itertext())):
+            self._signs[_attributes(element).get("name", "")] = PERCENT if tag == "percentage-style" else "%"
+        elif tag == "table-column":
+            self._column_ends.append(sum(self._column_ends[-1:]) + _repeats(element, "columns"))
+            self._column_styles.append(_attributes(element).get("default-cell-style-name", ""))
+        elif tag == "table":
+            self._column_ends, self._column_styles = [], []
+
+    def sign(self, name: str | None, place: int) -> str:
+        """Returns PERCENT, "%" or "" for the style `name`, or without one for the style of the column `place`."""
+        if name is None and (at := bisect_right(self._column_ends, place)) < len(self._column_styles):
+            name = self._column_styles[at]
+        seen = set()
+        while name is not None and name in self._styles and name not in seen:
+            seen.add(name)
+            if (data_style := self._styles[name].get("data-style-name")) is not None:
+                return self._signs.get(data_style, "")
+            name = self._styles[name].get("parent-style-name")
+        return ""
+
+
 def in_ods(package: Package, sheet_name: str) -> Unseen:
-    unseen = Unseen()
-    for name, number, row in _rows_of_ods(package):
+    """Call `refuse_vast_sheets` first, which limits how often a cell with a value is repeated."""
+    unseen, styles = Unseen(), _OdsStyles()
+    for element in fromstring(package.read("styles.xml")).iter() if package.has("styles.xml") else ():
+        styles.learn(element)
+    for name, number, row in _rows_of_ods(package, styles.learn):
         if name == sheet_name:
-            _read_ods_row(row, number, unseen)
+            _read_ods_row(row, number, unseen, styles)
     return unseen
 
 
-def _rows_of_ods(package: Package) -> Iterator[tuple[str, int, Element]]:
-    """Yields each row with the name of its sheet and its number."""
+def _rows_of_ods(
+    package: Package, learn: Callable[[Element], None] = lambda _: None
+) -> Iterator[tuple[str, int, Element]]:
+    """Yields each row with the name of its sheet and its number. `learn` gets the styles, columns and sheets."""
     number = 1
     tables: list[str] = []  # A cell may hold a table of its own.
     with package.open("content.xml") as file:
@@ -299,6 +338,8 @@ def _rows_of_ods(package: Package) -> Iterator[tuple[str, int, Element]]:
                     yield tables[0], number, element
                     number += _repeats(element, "rows")
                 element.clear()
+            if event == "end" and len(tables) <= (tag != "table"):
+                learn(element)
 
 
 def _repeats(element: Element, what: str) -> int:
@@ -310,11 +351,11 @@ def _filled_in_ods(row: Element, number: int) -> Iterator[tuple[int, int]]:
     last_row, column = number + _repeats(row, "rows") - 1, 0
     for cell in row:
         column += _repeats(cell, "columns")
-        if not _attributes(cell).keys().isdisjoint(("value-type", "value", "formula")):
+        if not _attributes(cell).keys().isdisjoint(_OF_FILLED_CELLS):
             yield last_row, column
 
 
-def _read_ods_row(row: Element, number: int, unseen: Unseen) -> None:
+def _read_ods_row(row: Element, number: int, unseen: Unseen, styles: _OdsStyles) -> None:
     of_row = _attributes(row)
     count, place = _repeats(row, "rows"), 0
     if of_row.get("visibility", "visible") != "visible":
@@ -322,26 +363,31 @@ def _read_ods_row(row: Element, number: int, unseen: Unseen) -> None:
     for cell in row:
         of_cell = _attributes(cell)
         width = int(of_cell.get("number-columns-repeated", 1))
-        places = range(place, min(place + width, _MOST_REPEATS))
-        if fault := _fault_of_ods_cell(cell):
-            for below in range(number, number + min(count, _MOST_REPEATS)):
-                unseen.faults.setdefault(below, {}).update(dict.fromkeys(places, fault))
-        shown = cell.findtext("{*}p", "")
-        is_percent = of_cell.get("value-type") == "percentage" or _is_hundredfold(shown, of_cell.get("value"))
-        if is_percent or (shown.startswith("0") and shown.isdecimal()):
-            for below, at in product(range(number, number + min(count, _MOST_REPEATS)), places):
-                unseen.add_format(below, at, PERCENT if is_percent else "0" * len(shown))
+        places = range(place, min(place + width, _MOST_COLUMNS))
+        if not of_cell.keys().isdisjoint(_OF_FILLED_CELLS):
+            fault, style = _fault_of_ods_cell(cell), of_cell.get("style-name", of_row.get("default-cell-style-name"))
+            for at in places:
+                code = _format_of_ods_cell(cell, of_cell.get("value-type"), styles.sign(style, at))
+                for below in range(number, number + count) if fault or code else ():
+                    if fault:
+                        unseen.add_fault(below, at, fault)
+                    else:
+                        unseen.formats.setdefault(below, {})[at] = code
         if (spanned := int(of_cell.get("number-rows-spanned", 1))) > 1:
             unseen.merged += [((number - 1, at), (number + spanned - 2, at)) for at in places]
         place += width
 
 
-def _is_hundredfold(shown: str, value: str | None) -> bool:
-    """Whether `shown` is the value as a percentage, as 5% for 0.05. For the value 5, that sign is only text."""
-    if value is None or not (digits := re.fullmatch(r"-?(\d+(?:[.,]\d+)?)\s*%", shown)):
-        return False
-    number, held = float(digits[1].replace(",", ".")), abs(float(value))
-    return abs(number - 100 * held) < abs(number - held)
+def _format_of_ods_cell(cell: Element, kind: str | None, sign: str) -> str:
+    """Returns the format of a number, or "" if it does not matter. `sign` is that of the cell's style."""
+    if kind == "string":
+        return ""
+    if kind == "percentage" or sign == PERCENT:
+        return PERCENT
+    shown = "".join(text for paragraph in cell.findall("{*}p") for text in paragraph.itertext())
+    if not sign and not {"%", "\uff05", "\u066a"}.isdisjoint(shown):
+        return UNCLEAR_PERCENT
+    return "0" * len(shown) if len(shown) > 1 and shown.startswith("0") and shown.isdecimal() else ""
 
 
 def _fault_of_ods_cell(cell: Element) -> str:

@@ -24,6 +24,7 @@ from raftbook.extras.files.orders.rows import Row, Sheet, skipped
 from raftbook.extras.files.orders.unpacking import ZIP
 from raftbook.extras.files.orders.unseen import (
     PERCENT,
+    UNCLEAR_PERCENT,
     Package,
     Range,
     Unseen,
@@ -202,7 +203,7 @@ def _has_orders(sheet: Sheet) -> bool:
 
 def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
     table = cells.table
-    # A cell that is merged over several rows holds its value, or its error, for each of them.
+    # A cell that is merged over several rows holds its value, format or error for each of them.
     borrowed: dict[int, set[int]] = {}
     for (top, place), (bottom, _) in cells.merged or unseen.merged:
         for below in range(top + 1, min(bottom + 1, len(table))):
@@ -211,6 +212,8 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
                 table[below][place] = table[top][place]
             if fault := unseen.faults.get(top + 1, {}).get(place):
                 unseen.add_fault(below + 1, place, fault)
+            if code := unseen.formats.get(top + 1, {}).get(place):
+                unseen.formats.setdefault(below + 1, {})[place] = code
 
     filled = sorted({number for number, row in enumerate(table, 1) if row.count("") < len(row)}.union(unseen.faults))
 
@@ -221,13 +224,15 @@ def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:
             texts = ["" if place in faults else _text(value) for place, value in enumerate(values)]
             if any(texts) or faults:
                 numbers = frozenset(place for place, value in enumerate(values) if not isinstance(value, str))
+                codes = unseen.formats.get(number, {})
+                unclear = frozenset(place for place, code in codes.items() if code == UNCLEAR_PERCENT)
                 shown = {
                     place: text
-                    for place, code in unseen.formats.get(number, {}).items()
-                    if place in numbers and type(values[place]) in (int, float) and texts[place]
+                    for place, code in codes.items()
+                    if place in numbers - unclear and type(values[place]) in (int, float) and texts[place]
                     if (text := _formatted(texts[place], code)) != texts[place]
                 }
-                yield Row(number, texts, numbers, faults, frozenset(borrowed.get(number, ())), shown)
+                yield Row(number, texts, numbers, faults, frozenset(borrowed.get(number, ())), shown, "", unclear)
 
     return Sheet(rows)
 

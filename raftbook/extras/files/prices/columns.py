@@ -21,6 +21,7 @@ from raftbook.extras.files.orders.columns import (
     places_named,
     proposal,
     read_as,
+    sampled,
 )
 from raftbook.extras.files.orders.lookalikes import lookalike_in_names
 from raftbook.extras.files.orders.market_data import PRICE_NAMES, TIME_NAMES, column_name
@@ -195,7 +196,24 @@ def _layout(rows: list[tuple[int, list[str]]], named: Named) -> tuple[int, int, 
             is_named = any(column in row for _, column in named if column)
             if is_named or not any(names) or not all(map(is_number, filter(None, row))):
                 names_at, names = index, row
-    raise unknown_form()
+    raise _without_times([row for _, row in rows])
+
+
+def _without_times(rows: list[list[str]]) -> FaultError:
+    """Returns the error for a table in which no row has a time."""
+    for at, row in enumerate(rows):
+        names = {*map(_usual_name, row)}
+        has_prices = not names.isdisjoint(PRICE_NAMES) or not {*map(_WORDS.field_of, row)}.isdisjoint(
+            ("price", *CANDLE)
+        )
+        if has_prices and row[1:] and names.isdisjoint(_OF_ORDERS):
+            if not rows[at + 1 :]:
+                return FaultError("the file has column names, but no prices")
+            return FaultError(
+                f"no column has a date or a time; {sampled(row, rows[at + 1])}. A year or a month alone is not enough, "
+                "so write a whole date, such as 2021-12-31"
+            )
+    return unknown_form()
 
 
 def _by_words(head: Batch, rows: list[tuple[int, list[str]]], named: Named) -> tuple[Columns, int]:

@@ -181,7 +181,7 @@ def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[An
 
 
 def _sheets(path: Path) -> list[Source]:
-    from raftbook.extras.files.orders.unseen import PERCENT  # noqa: PLC0415 (it takes long to import)
+    from raftbook.extras.files.orders.unseen import PERCENT, UNCLEAR_PERCENT  # noqa: PLC0415 (slow to import)
     from raftbook.extras.files.orders.workbooks import OF_DAMAGE, Workbook, percent  # noqa: PLC0415 (as above)
 
     try:
@@ -196,6 +196,8 @@ def _sheets(path: Path) -> list[Source]:
                 for row, at in product(rows[number - 1 : number], places):
                     if codes.get(at) == PERCENT and type(row[at]) in (int, float):
                         row[at] = float(percent(row[at]))
+                    elif codes.get(at) == UNCLEAR_PERCENT:
+                        row[at] = "a % without the format of a percentage"
         return [Source(partial(_of_sheet, sheet.table), sheet.name) for sheet in visible]
     except InvalidCommandError as error:
         raise FaultError(str(error)) from error
@@ -216,12 +218,20 @@ def _of_arrow(path: Path, *, is_feather: bool) -> Batches:
         raise FaultError(f"a {kind} file needs raftbook's extra `parquet`; run `pip install pyarrow`") from error
 
     def values(column: Any) -> Any:
+        if pa.types.is_dictionary(column.type):
+            column = column.dictionary_decode()
         if pa.types.is_timestamp(column.type):  # In UTC. Nanoseconds would need pandas.
             column = column.cast(pa.timestamp("us"), safe=False)
+        elif pa.types.is_time64(column.type):
+            column = column.cast(pa.time64("us"), safe=False)
         try:
-            return column.to_pylist()
+            cells = column.to_pylist()
         except ValueError, OverflowError:  # Python lacks such a value. That matters only if the column is used.
-            return [_python_value(cell) for cell in column]
+            cells = [_python_value(cell) for cell in column]
+        if pa.types.is_primitive(column.type):
+            return cells
+        # Some writers store text as plain bytes.
+        return [cell.decode(errors="replace") if isinstance(cell, bytes) else cell for cell in cells]
 
     with path.open("rb") as file:
         try:

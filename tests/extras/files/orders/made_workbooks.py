@@ -60,15 +60,16 @@ def workbook(sheets: dict[str, list], merged: str = "", *, settings: str = "", n
     return zipped(files)
 
 
-def open_document(rows: str) -> bytes:
-    """An .ods file with this XML as its rows."""
-    spaces = " ".join(f'xmlns:{name}="{OASIS}:{name}:1.0"' for name in ("office", "table", "text"))
+def open_document(rows: str, styles: str = "", shared_styles: str = "") -> bytes:
+    """An .ods file with this XML as its rows, its own styles, and those of styles.xml."""
+    spaces = " ".join(f'xmlns:{name}="{OASIS}:{name}:1.0"' for name in ("office", "table", "text", "style", "number"))
     return zipped(
         {
             "mimetype": "application/vnd.oasis.opendocument.spreadsheet",
             "META-INF/manifest.xml": "<manifest:manifest/>",
-            "content.xml": f'<office:spreadsheet {spaces}><table:table table:name="A">{rows}</table:table>'
+            "content.xml": f'<office:spreadsheet {spaces}>{styles}<table:table table:name="A">{rows}</table:table>'
             "</office:spreadsheet>",
+            "styles.xml": f"<office:styles {spaces}>{shared_styles}</office:styles>",
         }
     )
 

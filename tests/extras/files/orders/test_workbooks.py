@@ -295,21 +295,60 @@ def test_a_percent_format_counts_only_in_a_column_of_percents(code, value, perce
     assert (order["price"], order["trailing_percent"]) == ("0.65", percent)
 
 
-@pytest.mark.parametrize(
-    ("kind", "value", "shown"),
-    [("percentage", 0.05, ""), ("float", 0.05, "5%"), ("float", 0.05, "5,0 %"), ("float", 5, "5%")],
-)
-def test_a_percent_cell_is_read_as_it_shows_in_an_ods_file(kind, value, shown):
+def stops_in_ods(cell, shown="5%", *, row="", column="", field="trailing_percent", more=""):
+    """An .ods file of a stop whose last cell has the attributes `cell`. `row` and `column` are theirs."""
+
     def texts(*words):
         return "".join(
             f'<table:table-cell office:value-type="string"><text:p>{one}</text:p></table:table-cell>' for one in words
         )
 
-    names, order = texts(*NAMES[:3], "type", "trailing_percent"), texts("ACME", "sell", "1", "stop")
-    order += f'<table:table-cell office:value-type="{kind}" office:value="{value}"><text:p>{shown}</text:p>'
-    order += "</table:table-cell>"
-    data = open_document("".join(f"<table:table-row>{row}</table:table-row>" for row in (names, order)))
-    assert read(data)[0][0]["trailing_percent"] == "5"
+    def style(name, based_on):
+        return f'<style:style style:name="{name}" style:family="table-cell" style:{based_on}/>'
+
+    sign = "<number:number/><number:text>%</number:text>"
+    own = f'<number:number-style style:name="N1">{sign}</number:number-style>' + style("sign", 'data-style-name="N1"')
+    own += style("child", 'parent-style-name="percent"') + style("loop", 'parent-style-name="loop"')
+    shared = f'<number:percentage-style style:name="N2">{sign}</number:percentage-style>'
+    rows = f'<table:table-column table:number-columns-repeated="4"/><table:table-column {column}/>'
+    rows += f"<table:table-row>{texts(*NAMES[:3], 'type', field)}</table:table-row>"
+    order = texts("ACME", "sell", "1", "stop")
+    rows += f"<table:table-row {row}>{order}<table:table-cell {cell}><text:p>{shown}</text:p></table:table-cell>"
+    rows += "</table:table-row>" + (more and f"<table:table-row>{order}{more}</table:table-row>")
+    return open_document(rows, own, shared + style("percent", 'data-style-name="N2"'))
+
+
+PERCENTAGE = 'office:value-type="percentage" office:value="0.05"'
+FLOAT = 'office:value-type="float" office:value="0.05"'
+
+
+@pytest.mark.parametrize(
+    ("data", "count"),
+    [
+        pytest.param(stops_in_ods(PERCENTAGE, ""), 1, id="type"),
+        pytest.param(stops_in_ods(PERCENTAGE, row='table:number-rows-repeated="1100"'), 1100, id="repeated"),
+        pytest.param(stops_in_ods(f'{FLOAT} table:style-name="percent"', "%5"), 1, id="style"),
+        pytest.param(stops_in_ods(f'{FLOAT} table:style-name="child"', "5<text:s/>%"), 1, id="parent"),
+        pytest.param(stops_in_ods(FLOAT, column='table:default-cell-style-name="percent"'), 1, id="column"),
+        pytest.param(stops_in_ods(FLOAT, row='table:default-cell-style-name="percent"'), 1, id="row"),
+        pytest.param(stops_in_ods('office:value-type="float" office:value="5" table:style-name="sign"'), 1, id="sign"),
+        pytest.param(
+            stops_in_ods(f'{PERCENTAGE} table:number-rows-spanned="2"', more="<table:covered-table-cell/>"),
+            2,
+            id="merged",
+        ),
+    ],
+)
+def test_the_type_and_the_style_of_an_ods_cell_say_whether_it_is_a_percentage(data, count):
+    assert [order["trailing_percent"] for order in read(data)[0]] == ["5"] * count
+
+
+@pytest.mark.parametrize("style", ["", 'table:style-name="loop"'])
+@pytest.mark.parametrize("shown", ["5%", "%5", "5<text:s/>%", "<text:span>5%</text:span>"])
+def test_an_unexplained_percent_sign_in_an_ods_cell_is_refused_only_in_a_column_of_percents(shown, style):
+    ((number, said),) = faults(stops_in_ods(f"{FLOAT} {style}", shown))
+    assert (number, "cell E2" in said, "not formatted as a percentage" in said) == (2, True, True)
+    assert read(stops_in_ods(f"{FLOAT} {style}", shown, field="stop_price"))[0][0]["stop_price"] == "0.05"
 
 
 @pytest.mark.parametrize("code", ["[h]:mm:ss", "yyyy-mm-dd"])

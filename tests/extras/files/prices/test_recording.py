@@ -181,6 +181,8 @@ PRICES = f"time,price\n{START},42849.78\n"
 FAULTS = {
     "empty": ("\n", ": the file is empty"),
     "only names": (HEAD, ": the file has column names, but no prices"),
+    "only names that are not the usual ones": ("Year,Close Price\n", ": the file has column names, but no prices"),
+    "years": ("Year,Price\n2019,10.5\n2020,11\n", r": no column has a date or a time; .*'Year' \(such as '2019'\)"),
     "prose": ("Dear Sir,\nhello\n", ": this is not a file of prices; .*Binance.*time,price"),
     "binary": (bytes(range(256)), ": this is not a file of prices"),
     "other JSON": ('{"serverTime": 1, "symbols": []}', ": this is not a file of prices"),
@@ -291,3 +293,17 @@ def test_a_symbol_is_split_into_base_and_quote_assets():
     assert {assets_of(one) for one in ("XRP/ETH", "XRP_ETH", "xrpeth", "XRP/ETH:ETH", "X:XRPETH")} == {("XRP", "ETH")}
     assert [assets_of(one)[1] for one in ("DOTUSD", "BTCTUSD", "BNBUSD", "ABCFDUSD")] == ["USD", "TUSD", "USD", "FDUSD"]
     assert {assets_of(one) for one in ("ACME", "USDT", "BUSD", "ABCTUSD", "A-B-C", "")} == {None}
+
+
+@pytest.mark.parametrize("kind", [pa.binary(), pa.large_binary(), pa.binary(7), pa.dictionary(pa.int8(), pa.binary())])
+def test_a_parquet_file_may_have_text_as_bytes_and_a_time_of_day_in_nanoseconds(tmp_path, monkeypatch, kind):
+    monkeypatch.setitem(sys.modules, "pandas", None)  # pyarrow would read nanoseconds with it.
+    columns = {
+        "date": [b"2026-01-02"] * 3,
+        "time": pa.array([(36_000 + 60 * step) * 10**9 + 123_456_789 for step in range(3)], pa.time64("ns")),
+        "symbol": pa.array([b"ETHUSDT"] * 3, kind),
+        "price": [b"100", b"101", b"102"],
+    }
+    parquet.write_table(pa.table(columns), tmp_path / "prices.parquet")
+    recording = read_recording(tmp_path / "prices.parquet", tmp_path / "spool")
+    assert (recording.symbol, list(recording.points())) == ("ETHUSDT", [(0, 100), (60, 101), (120, 102)])
