@@ -83,3 +83,28 @@ def test_a_day_whose_first_trades_are_deleted_keeps_its_candle(tmp_path):
         store.add(17, [bust(17, START_NS + 17 * HOUR_NS, 16)])
         (day,), hours = (answered(store, FindCandles("ACME", name, 100)).candles for name in ("1d", "1h"))
         assert (day.open, day.trade_count, hours[-1].close) == (1, 16, 15)
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_recount_takes_out_the_busts_that_an_earlier_release_neither_indexed_nor_counted(tmp_path, monkeypatch, seed):
+    items, busted_at = market(Random(seed), 160)
+    with monkeypatch.context() as earlier, closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as old:
+        earlier.setattr("raftbook.records.history.postings.FILL_CORRECTED", None)
+        earlier.setattr(Store, "_take_busts", lambda _self, _blocks, rest: rest)
+        old.add(120, items[:120])
+        old.note_scan()
+    monkeypatch.setattr("raftbook.records.history.store._BLOCKS_RECOUNTED_AT_ONCE", 3)
+    with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
+        store.add(121, items[120:121])
+        with pytest.raises(AssertionError):
+            check(store, items, busted_at)
+        while not store.is_recounted:
+            store.recount()
+        check(store, items, busted_at)
+    with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
+        assert store.is_scanned
+        assert store.is_recounted
+        store.add(160, items[121:])  # Counting a minute again must not bring an old bust's trade back.
+        check(store, items, busted_at)
+        store.cut(100)
+        check(store, items, busted_at)

@@ -525,6 +525,7 @@ def test_trades_missing_from_a_history_file_are_reported_as_gaps(node):
         store.add_page(30, [trade(index) for index in range(1, 31) if index not in (5, 11, 17, 28)], may_have_gaps=True)
     node.start(told(30, 30), ASK)
     assert node.store.is_scanned
+    assert node.store.is_recounted
 
 
 def test_an_unusable_history_import_file_raises_an_alert(node):
