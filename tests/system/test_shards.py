@@ -39,6 +39,7 @@ def gateway(folder: Path, shards: Mapping[str, SystemCluster]) -> Iterator[str]:
         symbols = [instrument.symbol for instrument in cluster.config.instruments]
         first = next(iter(cluster.urls.values()))  # The others are learned from it.
         tables.append(f'[[shards]]\nname = "{name}"\nnodes = ["{first}"]\nsymbols = {symbols}\n')
+        tables.append(f'cluster = "{cluster.config.cluster.name}"\n')
     (folder / "shards.toml").write_text("\n".join(tables))
     address = f"127.0.0.1:{free_ports(1)[0]}"
     process = PreparedProcess(

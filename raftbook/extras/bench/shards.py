@@ -90,7 +90,7 @@ async def _gateway(folder: Path, shards: Sequence[Sequence[Node]]) -> AsyncItera
     lines = ["[gateway]", f'name = "bench-{len(shards)}"']
     for number, (leader, *_) in enumerate(shards):
         lines += ["[[shards]]", f'name = "shard-{number + 1}"', f'nodes = ["http://{leader.address}"]']
-        lines += [f"symbols = {list(symbols[number])}"]
+        lines += [f"symbols = {list(symbols[number])}", 'cluster = "bench"']
     path, address = folder / f"gateway-{len(shards)}.toml", f"127.0.0.1:{free_ports(1)[0]}"
     path.write_text("\n".join(lines))
     command = (*module_command("cli"), "gateway", "start", "--shards", str(path), "--listen", address)

@@ -92,7 +92,7 @@ class ShardGateway:
         """Builds the application for this map. Raises CertificateError if a shard's CA cannot be read."""
         upstreams = {}
         for shard in shard_map.shards:
-            # A change of symbols needs no new client, only a change of nodes does.
+            # A change of symbols needs no new client, only a change of nodes or of the cluster does.
             way = replace(shard, symbols=())
             if way not in self._upstreams:
                 self._upstreams[way] = self._connect(way)

@@ -3,7 +3,7 @@
     [gateway]
     name = "two-shards"
     [[shards]]
-    name = "shard-1"
+    name = "shard-1"       # also the name of its cluster, unless `cluster` gives that
     nodes = ["http://127.0.0.1:8101", "http://127.0.0.1:8102"]     # the other nodes are discovered
     symbols = ["ACME"]
 

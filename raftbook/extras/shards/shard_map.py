@@ -22,6 +22,7 @@ from msgspec import Meta, Struct
 
 from raftbook.basics.near_names import nearest
 from raftbook.client.arguments import ID_FIELDS, named_order_ids
+from raftbook.cluster.config.cluster import ClusterName
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.formats.json import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
 from raftbook.formats.json.fields import expected_of
@@ -69,6 +70,8 @@ class Shard(Struct, frozen=True):
         ),
     ]
     ca_file: Annotated[str | None, Meta(description="a path", examples=["certs/ca.pem"])] = None
+    cluster: ClusterName | None = None
+    """The name of the shard's cluster, if it is not `name`. No other cluster gets the shard's requests."""
 
 
 class OrderName(NamedTuple):

@@ -7,20 +7,26 @@ so a failover only delays answers.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Mapping, Sequence
-from typing import Any, cast
+from typing import Any, Final, cast
 
 import httpx2
 
 from raftbook.client import RaftbookClient
 from raftbook.client.arguments import path_of_order
+from raftbook.client.connection import connection_of
 from raftbook.client.transport.authentication import steady_ns
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.extras.shards.shard_map import Element, OrderName, Routed, Shard, ShardMap, join, split
 from raftbook.formats.json import Json
+from raftbook.security.signing import CLUSTER_HEADER
 from raftbook.serving.forwarding.upstream import TIMEOUT_S, Upstream, lost_answer
 from raftbook.serving.server.formats.problems import problem_of, stamp_refused
 from raftbook.vocabulary.stamps import Stamp
+
+_OTHER_NAME: Final = re.compile(r"belongs to cluster (\S+), and the request is for cluster (\S+);")
+"""Matches a node's refusal of a request for a cluster with another name."""
 
 
 class ShardUpstream(Upstream):
@@ -33,6 +39,7 @@ class ShardUpstream(Upstream):
         settings: dict[str, Any] = {"api_key": api_key, "ca_file": shard.ca_file, "transport": transport}
         # All traders share this client. With `keep_order`, one trader's lost command would delay all the others.
         client = RaftbookClient(shard.nodes, timeout_s=TIMEOUT_S, prefer_leader=False, keep_order=False, **settings)
+        connection_of(client).http.pin_cluster({CLUSTER_HEADER: shard.cluster or shard.name})
         return cls(shard.name, client)
 
     def problem(self, error: RaftbookError) -> ProblemError:
@@ -132,7 +139,13 @@ def problem_from(shard: str, error: RaftbookError) -> ProblemError:
             f"{shard} refuses the key of the gateway ({detail}); start the gateway with "
             "RAFTBOOK_API_KEY set to a key that all shards accept"
         )
-    if code == "wrong_cluster":
+    if code == "wrong_cluster" and (names := _OTHER_NAME.search(detail)):
+        detail = (
+            f"the nodes of {shard} belong to the cluster {names[1]}, and the map expects {names[2]}; nothing was done. "
+            f'If {names[1]} is this shard, add the line `cluster = "{names[1]}"` to its [[shards]] table, and send '
+            "SIGHUP to the gateway. Otherwise correct its `nodes`, or stop the other cluster"
+        )
+    elif code == "wrong_cluster":
         detail = (
             f"{shard} is not the cluster that the gateway has used so far ({detail}); if that is intended, restart the "
             "gateway and its clients"

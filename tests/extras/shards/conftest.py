@@ -58,7 +58,7 @@ def symbols():
 async def market(symbols):
     services = {name: MemoryNode(make_config(f"{name}:1")) for name in SYMBOLS}
     links = {name: Link(NodeApp(service)) for name, service in services.items()}
-    shards = [Shard(name, (f"http://{name}:1",), own) for name, own in symbols.items()]
+    shards = [Shard(name, (f"http://{name}:1",), own, cluster="test") for name, own in symbols.items()]
     file = GatewayFile(ShardMap("test", shards), LimitsConfig(), SecurityConfig())
     app = ShardGateway(file, "127.0.0.1:8100", lambda shard: ShardUpstream.of_shard(shard, transport=links[shard.name]))
     gateway = httpx2.ASGITransport(app)

@@ -38,8 +38,8 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.system
 
-NORTH = '[[shards]]\nname = "north"\nnodes = ["http://north:1"]\nsymbols = ["ACME"]\n'
-SOUTH = '[[shards]]\nname = "south"\nnodes = ["http://south:1"]\nsymbols = ["BETA"]\n'
+NORTH = '[[shards]]\nname = "north"\ncluster = "test"\nnodes = ["http://north:1"]\nsymbols = ["ACME"]\n'
+SOUTH = '[[shards]]\nname = "south"\ncluster = "test"\nnodes = ["http://south:1"]\nsymbols = ["BETA"]\n'
 GATEWAY = '[gateway]\nname = "test"\n'
 TLS = SecurityConfig(ca_file="ca.pem", certificate_file="{id}.pem", key_file="{id}.key")
 STEPS = {"price_decimals": 2, "quantity_decimals": 0, "tick_size": "0.01", "lot_size": "1"}

@@ -51,7 +51,7 @@ async def streams():
             first_nodes[name] = await opened.enter_async_context(AsyncExitStack())
             await first_nodes[name].enter_async_context(serve(app, listeners[0]))
             await opened.enter_async_context(serve(app, listeners[1]))
-            shards.append(Shard(name, urls, symbols))
+            shards.append(Shard(name, urls, symbols, cluster="test"))
         limits = LimitsConfig(max_outstanding_per_connection=20, max_subscriptions_per_connection=3)
         app = ShardGateway(GatewayFile(ShardMap("test", shards), limits, SecurityConfig()), "127.0.0.1:8100")
         opened.push_async_callback(app.aclose)
@@ -281,7 +281,12 @@ async def test_a_book_leaves_a_gateway_whose_shard_is_stale_and_stays_if_all_are
     async with AsyncExitStack() as opened:
         for _ in range(2):
             views.append(NodeView(service))
-            shard = Shard("north", (await opened.enter_async_context(serve(NodeApp(views[-1]))),), SYMBOLS["north"])
+            shard = Shard(
+                "north",
+                (await opened.enter_async_context(serve(NodeApp(views[-1]))),),
+                SYMBOLS["north"],
+                cluster="test",
+            )
             app = ShardGateway(
                 GatewayFile(ShardMap("test", [shard]), LimitsConfig(), SecurityConfig()), "127.0.0.1:8100"
             )

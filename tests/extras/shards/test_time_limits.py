@@ -87,7 +87,9 @@ async def venue(monkeypatch):
         await opened.enter_async_context(serve(node_app, listener))
         async with httpx2.AsyncClient(transport=httpx2.ASGITransport(node_app), base_url="http://localhost") as direct:
             await add_instruments(direct, ["ACME"])
-        shard_map = ShardMap("test", [Shard("north", (f"http://127.0.0.1:{link.listen_port}",), ("ACME",))])
+        shard_map = ShardMap(
+            "test", [Shard("north", (f"http://127.0.0.1:{link.listen_port}",), ("ACME",), cluster="test")]
+        )
         gateway = ShardGateway(GatewayFile(shard_map, LimitsConfig(), SecurityConfig()), "127.0.0.1:8100")
         opened.push_async_callback(gateway.aclose)
         venue.url = await opened.enter_async_context(serve(gateway))
