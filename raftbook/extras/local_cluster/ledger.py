@@ -21,6 +21,7 @@ class DefiniteAnswer(NamedTuple):
     """The parts of a command's final report that the log check compares. Fields that an API lacks are None.
 
     `submission` is (origin, sequence), the id that the receiving node assigned. `fingerprint` hashes the whole report.
+    `is_duplicate` marks Binance's "Duplicate order sent.", the only answer that accepts an order without its id.
     """
 
     is_accepted: bool
@@ -29,6 +30,7 @@ class DefiniteAnswer(NamedTuple):
     submission: tuple[str, int] | None = None
     log_index: int | None = None
     fingerprint: int | None = None
+    is_duplicate: bool = False
 
 
 @dataclass(slots=True)

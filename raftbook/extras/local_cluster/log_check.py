@@ -240,7 +240,7 @@ class _Check:
                 entered = self.entered.get(name)
                 if answer.is_accepted:
                     self._require(entered is not None, _LOST, name)
-                    is_same = entered is None or answer.order_id in (None, entered.answer.order_id)
+                    is_same = entered is None or answer.is_duplicate or answer.order_id == entered.answer.order_id
                     self._require(is_same, "orders have another id in the log", name)
                 elif entered is not None:
                     is_late = any(_may_outlive(refused, entered, record) for refused in copies)
@@ -285,7 +285,8 @@ def _tells_of(attempt: Attempt, answer: DefiniteAnswer, copy: _Copy) -> bool:
     if answer.submission is not None:
         return answer == copy.answer
     # This API returns no submission id, so compare only the fields that it does return.
-    is_same = all(told in (None, logged) for told, logged in zip(answer, copy.answer, strict=True))
+    fields = zip(answer._replace(is_duplicate=False), copy.answer, strict=True)
+    is_same = all(told in (None, logged) for told, logged in fields)
     return is_same and attempt.node_id in (None, copy.node_id)
 
 

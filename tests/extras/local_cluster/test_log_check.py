@@ -144,6 +144,13 @@ def test_an_answer_without_a_full_report_is_still_checked_against_the_log(run, a
     assert ("answers differ from the log" not in run.problems()) == is_true
 
 
+@pytest.mark.parametrize("is_duplicate", [True, False])
+def test_only_the_answer_to_a_duplicate_may_accept_an_order_without_its_id(run, is_duplicate):
+    run.attempt().answer = DefiniteAnswer(True, None, None, is_duplicate=is_duplicate)
+    assert "answers differ from the log" not in run.problems()
+    assert ("orders have another id in the log" not in run.problems()) == is_duplicate
+
+
 @pytest.mark.parametrize(
     ("places", "is_true"), [("012", True), ("01", True), ("02", False), ("0112", False), ("0122", False), ("10", False)]
 )

@@ -129,7 +129,7 @@ class BinanceInterface(Interface):
         if response.is_success:
             self.ledger.answered(attempt, DefiniteAnswer(True, document["orderId"], document["executedQty"]))
         elif document["msg"] == self.ENTERED_BEFORE:
-            self.ledger.answered(attempt, DefiniteAnswer(True, None, None))
+            self.ledger.answered(attempt, DefiniteAnswer(True, None, None, is_duplicate=True))
         elif document["code"] in self.REJECTED:
             self.ledger.answered(attempt, DefiniteAnswer(False, None, None))
         elif document["code"] in self.NOT_TAKEN:
