@@ -4,7 +4,7 @@ from __future__ import annotations
 
 # ruff: noqa: PLC0415
 from importlib.util import find_spec
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -13,6 +13,8 @@ if TYPE_CHECKING:
     from raftbook.serving.api.http.endpoint import Handlers
     from raftbook.serving.server.entrance import Interface
     from raftbook.serving.service.on_node import NodeExchangeService
+
+BINANCE_PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", "/ws/", "/stream/")
 
 
 def binance() -> Callable[[NodeExchangeService], Interface]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
-from typing import Final
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -16,11 +15,10 @@ from raftbook.extras.binance.common.errors import BinanceError
 from raftbook.extras.binance.common.rate_limits import NodeLimits, RateLimits
 from raftbook.extras.binance.http_api import HttpApi, refusal
 from raftbook.extras.binance.websocket import options_of
+from raftbook.serving.extras import BINANCE_PATHS
 from raftbook.serving.server.conversation import Upgrade, is_handshake
 from raftbook.serving.server.entrance import Interface
 from raftbook.serving.service.on_node import NodeExchangeService
-
-PATHS: Final = ("/api/", "/sapi/", "/fapi/", "/dapi/", "/ws-api/", *streams.PATHS)
 
 
 def binance_api(
@@ -45,4 +43,4 @@ def binance_api(
         else:
             await http_api(scope, receive, send)
 
-    return Interface(PATHS, serve, [*http_api.routes.values()], refusal)
+    return Interface(BINANCE_PATHS, serve, [*http_api.routes.values()], refusal)
