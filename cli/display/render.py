@@ -477,7 +477,7 @@ def verification_table(verification: Verification) -> FittingTable:
     agreeing = "all that answer agree" if verification.missing else "all nodes agree"
     differs = verification.odd or verification.odd_histories
     failure = "THEY DIFFER" if differs else "THE SETTINGS DIFFER" if verification.different_settings else "not compared"
-    outcome = agreeing if verification.agree else failure
+    outcome = agreeing if verification.compared_agree else failure
     histories = {history.node_id: {"history": history_text(history)} for history in verification.histories}
     rows = []
     for node in verification.nodes:

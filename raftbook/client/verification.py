@@ -85,7 +85,12 @@ class Verification(NamedTuple):
 
     @property
     def agree(self) -> bool:
-        """True if enough nodes were compared, and no problem was found.
+        """True if all nodes were compared, and no problem was found."""
+        return self.compared_agree and not self.missing
+
+    @property
+    def compared_agree(self) -> bool:
+        """True if enough nodes were compared, and no problem was found. Other nodes may be `missing`.
 
         A problem is a node whose state, history or settings differ, or whose history is unfinished. So is a node that
         belongs to another cluster, refuses the API key, or refuses a peer.

@@ -87,3 +87,16 @@ async def test_through_a_proxy_verify_and_remove_node_say_they_need_direct_acces
             assert "a machine that reaches the nodes" in " ".join(refused.stderr.split())
         removed = await run("cluster", "remove-node", "n2", "--accept-history-loss", "--wait", "1")
         assert (removed.exit_code, removed.stdout) == (0, "n2 is removed. You can switch it off.\n")
+
+
+async def test_verify_fails_while_a_node_is_down_unless_missing_nodes_are_allowed(raftbook):
+    listeners = [free_listener() for _ in range(3)]
+    nodes = MemoryNode(make_config(*(url_of(one).removeprefix("http://") for one in listeners))).cluster_nodes
+    listeners[2].close()
+    async with serve(NodeApp(nodes["n1"]), listeners[0]) as url, serve(NodeApp(nodes["n2"]), listeners[1]):
+        strict, lenient = [
+            await asyncio.to_thread(raftbook, "verify", "--url", url, *more) for more in ((), ("--allow-missing",))
+        ]
+    assert (strict.exit_code, strict.json["agree"], strict.json["missing"]) == (ExitCode.FAILED, False, ["n3"])
+    assert "--allow-missing" in strict.stderr
+    assert (lenient.exit_code, lenient.json["agree"], lenient.json["missing"]) == (0, True, ["n3"])
