@@ -96,7 +96,7 @@ check-programs: $(VENV)/ready tools/pages/node_modules/ready
 	$(BIN)/python tools/check_programs.py
 
 tools/pages/node_modules/ready: tools/pages/package.json tools/pages/package-lock.json
-	@command -v npm >/dev/null || { echo 'This needs Node.js and npm (on Debian: apt-get install nodejs npm).' >&2; exit 1; }
+	@command -v npm >/dev/null || { echo 'This needs Node.js 26 and npm: see https://nodejs.org/en/download.' >&2; exit 1; }
 	cd tools/pages && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
 	@touch $@
 
