@@ -38,22 +38,25 @@ Change = Callable[[dict[str, Any]], None]
 class Setting(NamedTuple):
     """The sandbox settings for one WebSocket connection.
 
-    `fault_of` returns the fault for a request; it is None if this connection has no per-request faults. `may_resume` is
-    false just after a reset, when old sequence numbers are void. `rules` is None unless Binance's limits apply.
+    `fault_of` returns the fault for a request. Binance's WebSocket API `has_requests`, and raftbook's own stream
+    `has_own_commands` (commands.py). `may_resume` is false just after a reset, when old sequence numbers are void.
+    `rules` is None unless Binance's limits apply.
     """
 
     service: SandboxService
     may_resume: bool
     rules: ConnectionRules | None
     has_faults: Callable[[], bool]
-    fault_of: Callable[[Visitor], Awaitable[Fault | None]] | None
+    fault_of: Callable[[Visitor], Awaitable[Fault | None]]
+    has_requests: bool
+    has_own_commands: bool
 
 
 class SandboxConversation:
     """Passes WebSocket messages to the API handler. First it funds any new account, and applies any fault."""
 
-    def __init__(self, setting: Setting, begin: Begin, socket: FaultySocket) -> None:
-        self._setting = setting
+    def __init__(self, begin: Begin, socket: FaultySocket) -> None:
+        self._setting = socket.setting
         self._socket = socket
         self._interface = begin(cast("Socket", socket))
 
@@ -72,7 +75,7 @@ class SandboxConversation:
         messages = [*map(with_account_names, messages)]
         if not setting.may_resume:
             messages = [_POSITION.sub(b'"from_sequence":null', message) for message in messages]
-        if setting.fault_of is None or not setting.has_faults():
+        if not (setting.has_requests and setting.has_faults()):
             known = [
                 *takewhile(lambda message: not setting.service.submissions.play_money(accounts_in(message)), messages)
             ]
@@ -103,7 +106,7 @@ class SandboxConversation:
         except msgspec.DecodeError, UnicodeError, RecursionError:
             return context
         visitor = _visitor_of(method_of(message))
-        if visitor is None or setting.fault_of is None:
+        if visitor is None or not setting.has_requests:
             return context
         fault = await setting.fault_of(visitor)
         if fault is None:
@@ -151,8 +154,8 @@ def _visitor_of(name: str) -> Visitor | None:
 class FaultySocket:
     """Wraps the socket that the API handler writes to. It can drop events and alter responses (those with an `id`)."""
 
-    def __init__(self, socket: Socket) -> None:
-        self._socket = socket
+    def __init__(self, socket: Socket, setting: Setting) -> None:
+        self._socket, self.setting = socket, setting
         self.works: list[Coroutine[None, None, None]] | None = None
         self.changes: list[tuple[object, Change]] = []
         """The pending interceptions, as (request id, callback that gets the response)."""

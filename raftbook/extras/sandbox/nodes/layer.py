@@ -227,17 +227,19 @@ class Layer:
         await send(message)
 
     def _begin(self, begin: Begin, scope: Scope, socket: PingingSocket) -> Conversation:
-        faulty, is_api = FaultySocket(socket), scope["path"] == ws_api.PATH
-        self._sockets[faulty] = scope["path"]
+        is_api = scope["path"] == ws_api.PATH
         has_rules = self._limits.is_enforced and _is_for_binance(scope)
         setting = Setting(
             self._service,
             may_resume=time.monotonic() > self._resumes_at,
             rules=ConnectionRules(socket, limits_messages=not is_api) if has_rules else None,
             has_faults=lambda: self.has_faults,
-            fault_of=self._fault_of if is_api else None,
+            fault_of=self._fault_of,
+            has_requests=is_api,
+            has_own_commands=not _is_for_binance(scope),
         )
-        return SandboxConversation(setting, begin, faulty)
+        self._sockets[faulty := FaultySocket(socket, setting)] = scope["path"]
+        return SandboxConversation(begin, faulty)
 
 
 def _take_host_of_binance(scope: Scope) -> None:

@@ -32,6 +32,7 @@ from raftbook.extras.sandbox.market.quoting import units_of
 from raftbook.extras.sandbox.market.rate_limits import Limit
 from raftbook.extras.sandbox.market.traders import TRADERS
 from raftbook.extras.sandbox.nodes import wallet
+from raftbook.extras.sandbox.nodes.commands import FaultyService
 from raftbook.extras.sandbox.nodes.layer import Layer
 from raftbook.extras.sandbox.nodes.limits import BinanceLimits
 from raftbook.extras.sandbox.nodes.service import WAIT_S, SandboxService
@@ -114,7 +115,7 @@ class Node:
             note_ban=self._layer.note_ban,
         )
         binance = partial(binance_api, limits=limits, more_requests=wallet.REQUESTS)
-        app = NodeApp(service, server.figures, [steering_interface(self._director, node_id)], binance)
+        app = NodeApp(service, server.figures, [steering_interface(self._director, node_id)], binance, FaultyService)
         await service.transport.start()
         service.start()
         self._opened.push_async_callback(service.stop)

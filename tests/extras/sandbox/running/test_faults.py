@@ -10,7 +10,8 @@ import pytest
 from websockets.exceptions import ConnectionClosedError
 from websockets.sync.client import connect
 
-from raftbook.errors import ProblemError
+import raftbook
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.sandbox import Sandbox
 
 pytestmark = pytest.mark.system
@@ -64,6 +65,38 @@ def test_a_fault_affects_one_order_on_the_websocket_api(sandbox, api, kind, opti
     assert ("result" in answer, "retryAfter" in str(answer)) == (code is None, code == -1003)
     assert len(ask(api, "openOrders.status")["result"]) == executed
     assert ask(api, "order.place", **ORDER)["status"] == 200
+
+
+@pytest.mark.parametrize("call", ["buy", "deposit", "session"])
+@pytest.mark.parametrize(
+    ("kind", "error", "executed"),
+    [("unavailable", ProblemError, 0), ("lost_answer", OutcomeUnknownError, 1), ("ban", ProblemError, 0)],
+)
+def test_a_fault_hits_each_command_of_our_own_client(sandbox, call, kind, error, executed):
+    with raftbook.SyncClient(sandbox.url, account="bot", timeout_s=1) as venue, venue.session() as session:
+        order = {"op": "new", "symbol": "BTCUSDT", "side": "buy", "quantity": "0.001", "price": 50_000}
+        deposit = {"op": "deposit", "account": "bot", "asset": "BTC", "amount": 1, "reference": "r"}
+        for _ in range(3):
+            venue.submit(order)
+        assert len(venue._original._connection.http.streams) == 2
+        before = venue.balances(consistency="linearizable")
+        sandbox.fail(kind, path="/commands", **({} if kind == "ban" else {"seconds": 30}))
+        with pytest.raises(RaftbookError if call == "session" else error):
+            (session if call == "session" else venue).submit(deposit if call == "deposit" else order, wait_s=0.3)
+        assert sandbox.unused_faults() == []
+        assert (venue.balances(consistency="linearizable") != before) == executed
+        sandbox.end_faults()
+
+
+@pytest.mark.parametrize("kind", ["lost_answer", "unavailable", "rate_limit", "delay"])
+def test_our_own_client_gets_one_report_after_a_single_fault(sandbox, kind):
+    with raftbook.SyncClient(sandbox.url, account="bot") as venue:
+        for number in range(3):
+            if number == 2:
+                sandbox.fail(kind, path="/commands", **({"seconds": 0.2} if kind in ("rate_limit", "delay") else {}))
+            began_at, report = time.monotonic(), venue.buy("BTCUSDT", "0.001", price=50_000)
+        assert kind != "delay" or time.monotonic() - began_at >= 0.19
+        assert (report["status"], sandbox.unused_faults(), len(venue.orders())) == ("accepted", [], 3)
 
 
 def test_a_fault_limited_to_one_http_method_does_not_affect_other_methods(sandbox, bot, api):
