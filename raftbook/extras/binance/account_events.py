@@ -40,6 +40,7 @@ from raftbook.vocabulary.events import (
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import LIVE_STATUSES, EventKind, Number, OrderStatus, Reason
 
+_KEEP_QUANTITY: Final = (Reason.TRAILING, Reason.ICEBERG_REFRESH)
 _LETTERS: Final = {
     "strategyId": "j",
     "strategyType": "J",
@@ -318,7 +319,8 @@ def _execution_of(event: OrderEvent, known: KnownOrder) -> str | None:
         return status
     if event.reason is Reason.SELF_TRADE:
         return "TRADE_PREVENTION"
-    return "REPLACED" if event.kind is EventKind.ORDER_REPLACED else None
+    is_lowered = event.kind is EventKind.ORDER_RESTATED and event.reason not in _KEEP_QUANTITY
+    return "REPLACED" if is_lowered or event.kind is EventKind.ORDER_REPLACED else None
 
 
 def _trade_to_json(trade: Trade, instrument: Instrument, is_maker: bool) -> Json:

@@ -15,10 +15,12 @@ from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.records.history.lookups import FindEnds
 from raftbook.serving.service.list_pasts import known_lists
 from raftbook.serving.service.order_pasts import known_orders
+from raftbook.vocabulary.commands import RaiseLevel
+from tests.extras.binance.conftest import open_market
 from tests.extras.binance.scenes import deposit, fields, listen, trade_at
-from tests.extras.binance.signing import done, refused
+from tests.extras.binance.signing import Trader, done, refused
 from tests.extras.binance.ws_client import open_ws
-from tests.support.memory_node import START_TIME
+from tests.support.memory_node import START_TIME, MemoryNode
 from tests.support.server import serve, with_binance
 from tests.tiers import seeds
 
@@ -292,6 +294,21 @@ async def test_strict_mode_refuses_duplicate_lists_and_inconsistent_prices(bob, 
     assert (await bob.get("orderList", origClientOrderId="grid"))["orderListId"] == second["orderListId"]
     unnamed = bob.signed(**OCO | {"belowStopPrice": "8"})
     assert len({done(await bob.send("POST", "orderList/oco", unnamed))["orderListId"] for _ in range(2)}) == 2
+
+
+async def test_a_pair_with_a_reached_stop_is_refused_from_level_9_on_and_its_copy_is_not():
+    service = MemoryNode(is_upgraded=False)
+    async with open_market(service, level=8) as node:
+        bob = Trader(node, service, "bob")
+        trade_at(service, "10")
+        named = bob.signed(**OCO | STOP_LIMIT_BELOW | {"belowStopPrice": "10"}, listClientOrderId="old")
+        first = done(await bob.send("POST", "orderList/oco", named))
+        service.execute(RaiseLevel(9))
+        assert done(await bob.send("POST", "orderList/oco", named))["orders"] == first["orders"]
+        profit = {"aboveType": "TAKE_PROFIT_LIMIT", "aboveTimeInForce": "GTC", "aboveStopPrice": "9.50"}
+        for changes in ({"belowStopPrice": "10"}, profit):
+            assert refused(await ask(bob, "oco", **changes))[:2] == (400, -2010)
+        await place(bob, "oco", belowStopPrice="10", belowTrailingDelta=100)
 
 
 async def test_order_lists_can_be_queried_by_id_and_by_the_time_of_their_last_status_change(alice, service):

@@ -141,11 +141,11 @@ async def test_each_self_trade_prevention_mode_maps_to_the_engines_mode(alice):
         assert (placed["selfTradePreventionMode"], known.self_trade_prevention.label) == (mode, label)
 
 
-async def test_a_stop_whose_condition_is_already_met_trades_at_once(alice, bob):
+async def test_a_stop_whose_condition_is_already_met_is_refused(alice, bob):
     await alice.place("BUY", 2, "10.00")
     await bob.place("SELL", 1, "10.00")
-    stop = await bob.place("SELL", 1, type="STOP_LOSS", stopPrice="11.00", newOrderRespType="FULL")
-    assert (stop["status"], len(stop["fills"])) == ("FILLED", 1)
+    stop = await bob.ask("POST", "order", symbol="SPOT", side="SELL", quantity=1, type="STOP_LOSS", stopPrice="11.00")
+    assert refused(stop) == (400, -2010, "Order would trigger immediately.")
 
 
 async def test_day_and_gtd_orders_are_shown_as_gtc(alice, node):

@@ -66,10 +66,14 @@ async def test_a_replace_may_repeat_each_field_of_a_report():
         await market.of_other("55=COIN|54=2|40=2|44=20|38=1")
         await market.of_other("55=COIN|54=1|40=2|44=20|38=1")
         for place, terms in enumerate(
-            ("54=1|40=2|44=10", "54=1|40=4|99=15|44=15", "54=1|40=3|99=30", "54=1|40=P|18=a|836=1|211=100|99=10")
+            ("54=1|40=2|44=10", "54=1|40=4|99=21|44=15", "54=1|40=3|99=30", "54=1|40=P|18=a|836=1|211=100|99=10")
         ):
             *_, report = await market.ask(f"35=D|11=o{place}|55=COIN|38=5|{terms}")
             assert has(report, "39=0"), report
+            if place == 1:  # Trigger it.
+                await market.of_other("55=COIN|54=2|40=2|44=21|38=1")
+                await market.of_other("55=COIN|54=1|40=2|44=21|38=1")
+                *_, report = await market.ask("35=H|11=o1")
             same = "|".join(re.findall(r"\|((?:37|55|54|40|59|44|99|126|18|211|836)=[^|]*)", report))
             chain = (f"35=G|11=a{place}|41=o{place}|38=4|{same}", f"35=G|11=b{place}|41=a{place}|38=3|{same}")
             assert kinds_of(await market.ask(*chain)) == ["150=5"] * 2, report

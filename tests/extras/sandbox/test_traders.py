@@ -55,7 +55,8 @@ class Market:
 
     def enter_list(self, list_type, *orders):
         fields = {"symbol": self.symbol, "account": "bot", "client_list_id": "list", "list_type": list_type}
-        assert self.execute([command_from_fields("new_list", {**fields, "orders": [*orders]})])[0].accepted
+        fields |= {"orders": [*orders], "legacy_rules": True}  # As Binance's API enters it.
+        assert self.execute([command_from_fields("new_list", fields)])[0].accepted
 
     def refill(self):
         commands = self.traders.refill(self.exchange, self.symbol)

@@ -28,11 +28,12 @@ from raftbook.formats.json import Json
 from raftbook.queries import State
 from raftbook.queries.markets import last_price_of
 from raftbook.queries.orders import remembered_order
+from raftbook.queries.venue import feature_level_of
 from raftbook.vocabulary.commands import CancelOrder, NewList, NewOrder
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import ListType, Number, Reason, Side
+from raftbook.vocabulary.types import STOPS_LEVEL, ListType, Number, Reason, Side, Trigger
 
 # --- New lists --------------------------------------------------------------------------------------------------------
 
@@ -65,11 +66,22 @@ async def _fault_of(call: Call, command: NewList, instrument: Instrument) -> Fau
         return None  # The request may be a resend. Let the engine decide, since only it can tell.
     if await live_list(call, None, command.client_list_id):
         return DUPLICATE
+    last = last_price_of(state, command.symbol) if command.list_type is ListType.OCO else None
     if call.is_strict and command.list_type is not ListType.OTO:
-        last = last_price_of(state, command.symbol) if command.list_type is ListType.OCO else None
         if not _are_in_sequence(command.orders[-2], command.orders[-1], last, instrument.price_decimals):
             return WRONG_PRICES
+    # `if_reached` would change the list's content, so a resend of a list from below that level would be no copy.
+    elif last is not None and feature_level_of(state) >= STOPS_LEVEL:
+        is_reached = any(_is_reached(order, last, instrument.price_decimals) for order in command.orders)
+        return WRONG_PRICES if is_reached else None
     return None
+
+
+def _is_reached(order: NewOrder, last_price: int, decimals: int) -> bool:
+    """Whether the order is a stop that would run at once."""
+    stop = None if order.stop_price is None or order.trailing_percent else order.stop_price.to_units(decimals)
+    rises = order.side is Side.BUY if order.trigger is None else order.trigger is Trigger.ABOVE
+    return stop is not None and (last_price >= stop if rises else last_price <= stop)
 
 
 def _is_in_use(state: State, order: NewOrder) -> bool:

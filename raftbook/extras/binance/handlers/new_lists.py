@@ -120,7 +120,7 @@ def new_list(call: Call, form: Form) -> tuple[NewList, list[Names]]:
             order = order._replace(generation=generation_of(call), if_reached=IfReached.REFUSE if starts_now else None)
         orders.append(order)
     command = NewList(call.values["symbol"], signer.account, name, form.list_type, tuple(orders), signer.not_after)
-    return command, [leg.names for leg in legs]
+    return command._replace(legacy_rules=True), [leg.names for leg in legs]  # These rules are Binance's.
 
 
 def _leg(call: Call, names: Names) -> _Leg:

@@ -53,7 +53,7 @@ SIDE_VALUES: Final[dict[int, str]] = {side: value for value, side in orders.SIDE
 _ORDER_TYPES: Final[dict[int, str]] = {order_type: value for value, order_type in orders.ORDER_TYPES.items()}
 _TIMES_IN_FORCE: Final[dict[int, str]] = {meaning: value for value, meaning in orders.TIMES_IN_FORCE.items()}
 _NOT_WORKING: Final = encoded(written([(tags.WORKING_INDICATOR, "N")]))
-_SELF_TRADE: Final = Reason.SELF_TRADE.value.encode()
+_TRAILING: Final = Reason.TRAILING.value.encode()
 REPLACED_TO_ZERO: Final = Reason.REPLACED_TO_ZERO.value.encode()
 
 _KIND: Final[i64] = place_of(SessionReport, "kind")
@@ -300,7 +300,7 @@ class ExecutionText:
             exec_type = _REPLACED
         else:
             exec_type = _RESTATED
-            why = _PARTIAL_DECLINE if reason == _SELF_TRADE else OTHER
+            why = _PARTIAL_DECLINE if kind == codes.ORDER_RESTATED and reason != _TRAILING else OTHER
             has_started = kind not in (codes.ORDER_RESTATED, codes.ORDER_REPLACED)
             works = "Y" if has_started and self._status == codes.OPEN else None
             more += encoded(written([(tags.EXEC_RESTATEMENT_REASON, why), (tags.WORKING_INDICATOR, works)]))
