@@ -38,7 +38,7 @@ from raftbook.formats.json.admission import swapped_exits
 from raftbook.formats.json.numbers import average_price, number_text, price_text
 from raftbook.serving.service.order_warnings import warning_of_orders
 from raftbook.time_zones import with_offsets
-from raftbook.vocabulary.command_bytes import first_level
+from raftbook.vocabulary.command_bytes import at_level, first_level
 from raftbook.vocabulary.commands import OF_TRADERS, Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.types import Number, OrderStatus
@@ -82,6 +82,7 @@ class DryRun:
     def try_out(self, command: Command) -> Json:
         """Executes the command on the local exchange and returns its result. The next command sees its effects."""
         exchange = self._exchange
+        command = at_level(command, exchange.feature_level)
         level, needed_level = exchange.feature_level, first_level(command)
         if (detail := self._forbidden.get(_right_for(command))) is not None:
             return self._refusal("forbidden", detail)

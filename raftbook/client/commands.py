@@ -119,19 +119,21 @@ class Commands(Connected):
         symbol: str,
         account: AccountLike = UNSET,
         client_list_id: IdLike | None = None,
+        legacy_rules: bool = False,
         wait_s: float = DEFAULT_WAIT_S,
     ) -> Report:
         """Submits linked orders, all or none. The report has `orders` in place of `order`.
 
         `list_type` is "oco" (a pair), "oto" (an entry order and an exit) or "otoco" (an entry order and a pair of
         exits). Each order has the fields of a new order, without `op`, `symbol` and `account`. A list without a
-        `client_list_id` gets a random one. A list that is sent again with the same id is entered once. Raises what
-        `submit_many` does.
+        `client_list_id` gets a random one. A list that is sent again with the same id is entered once. `legacy_rules`
+        asks for the rules of feature level 8. Raises what `submit_many` does.
         """
         names = {
             **texts(list_type=list_type, symbol=symbol),
             **account_field(account),
             **given(client_list_id=client_list_id),
+            **({"legacy_rules": legacy_rules} if legacy_rules else {}),
         }
         return await self.submit({"op": "new_list", **names, "orders": orders}, wait_s=wait_s)
 
@@ -266,11 +268,15 @@ class Commands(Connected):
         client_order_id: IdLike | None = None,
         order_id: int | None = None,
         symbol: str | None = None,
+        replace_id: IdLike | None = None,
         **changes: Unpack[Changes],
     ) -> Report:
-        """Changes the given fields of one order. Name the order as for `cancel`."""
+        """Changes the given fields of one order. Name the order as for `cancel`.
+
+        A replace that is sent again with the same `replace_id` counts once.
+        """
         name = order_name(account, client_order_id, order_id, symbol)
-        return await self.submit({"op": "replace", **name, **named(**changes)})
+        return await self.submit({"op": "replace", **name, **given(replace_id=replace_id), **named(**changes)})
 
     async def add_instrument(self, instrument: CommandLike) -> Report:
         """Adds an instrument, such as `{"symbol": "ACME", "price_decimals": 2, "quantity_decimals": 0}`."""

@@ -40,7 +40,7 @@ from raftbook.vocabulary.commands import (
     SetAccountLimits,
     Tick,
 )
-from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, VENUE_LEVEL, Number
+from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, STOPS_LEVEL, VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
 """The symbols whose orders need funds. Clients trade them once their node's feature level supports balances."""
@@ -74,6 +74,8 @@ MOMENTS_S: Final = (0.0, 0.002, 0.03, 0.3)
 BATCH_SIZES: Final = (1, 1, 2, 5, 20)
 CARELESS_SHARE: Final = 0.03
 """The share of orders, cancels and replaces that a client sends without checking that they can succeed."""
+LEVEL_9_SHARE: Final = 0.3
+"""The share of replaces that have an id, and of lists that have `legacy_rules`."""
 ODD_SHARE: Final = 0.03
 """The share of commands from outside the order flow: new instruments, mass cancels and ticks."""
 
@@ -186,7 +188,15 @@ class SimulatedClient:
             return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
         if self._wants(Feature.ADJUSTMENTS):
             return self._adjustments.command(self._node.state.exchange)
-        return next(commands)
+        return self._with_level_9(next(commands))
+
+    def _with_level_9(self, command: Command) -> Command:
+        """Gives some commands the optional fields of level 9. Replaces share a few ids, so that some are in use."""
+        if self._node.state.exchange.feature_level < STOPS_LEVEL or self._random.random() > LEVEL_9_SHARE:
+            return command
+        if isinstance(command, ReplaceOrder):
+            return command._replace(replace_id=self._random.choice("abc"))
+        return command._replace(legacy_rules=True) if isinstance(command, NewList) else command
 
     def _draw_command(self) -> Command:
         if self._random.random() < ODD_SHARE:

@@ -273,7 +273,7 @@ class OrderFlow:
     # The unusual commands, which `exotic_share` enables.
 
     def _stop(self, market: Market) -> NewOrder:
-        """Returns a stop order whose stop price is near the mid price. A few trigger on arrival."""
+        """Returns a stop order whose stop price is near the mid price. A few are already reached."""
         time_in_force = self._random.choice((TimeInForce.GTC, TimeInForce.IOC, TimeInForce.DAY, TimeInForce.GTD))
         order_type = self._random.choice((OrderType.STOP, OrderType.STOP_LIMIT))
         stop_ticks = self._beyond(market, market.side, -self._distance_ticks())
@@ -387,12 +387,13 @@ class OrderFlow:
         )
 
     def _list(self, market: Market, list_type: ListType) -> NewList:
-        """Returns an order list. Its entry order is near the mid price, so that it often fills and starts the exits."""
+        """Returns an order list. Its entry order is near the mid price, so that it often starts the exits."""
         orders: list[NewOrder] = []
         placed_before = len(market.placed)
         if list_type is not ListType.OCO:
             price_ticks = self._beyond(market, market.side, self._random.randint(-6, 2))
-            orders.append(self._enter(market, OrderType.LIMIT, TimeInForce.GTC, price_ticks))
+            time_in_force = self._random.choice((TimeInForce.GTC, TimeInForce.IOC, TimeInForce.GTD))
+            orders.append(self._timed(self._enter(market, OrderType.LIMIT, time_in_force, price_ticks)))
             market.side = Side.SELL if market.side is Side.BUY else Side.BUY
         others = [self._expiring(market), self._random.choice((self._stop, self._conditional))(market)]
         quantity = NO_QUANTITY if orders else others[0].quantity
