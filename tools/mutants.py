@@ -123,11 +123,11 @@ CLIENT: Final = Part(
             "__aexit__ _close _abandon_commands settled submit _is_full _admit_waiting send _check_open _add _queue "
             "_run _end _watch _abort _send* _wait_for_pending _answer* _heard _done _report _expire _give_up _forget"
         ),
-        "client.order_lines": "write read _take leave end submit request_of _check _may_* _form_of _is_*",
+        "client.order_lines": "write read _take leave end submit request_of _check _may_* _form_of",
         "client.transport.nodes": "move_on *may_* is_wrong_cluster is_passing_fault failure_of_all",
         "client.transport.http": "_send _check_delay",
         "client.transport.search": "send_once",
-        "client.transport.leader": "_may_move sending doubt",
+        "client.transport.leader": "_may_move __e* _reported doubt",
     },
     ("tests/client/test_*.py",),
 )

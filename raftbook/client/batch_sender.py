@@ -99,7 +99,7 @@ class BatchSender(Sender):
     """
 
     def __init__(self, context: Context, numbering: Numbering | None, terms: Terms) -> None:
-        super().__init__(context, numbering, lambda _: None)
+        super().__init__(context, numbering, None)
         self.terms = terms
         self._is_once = terms.mode is Mode.ONCE
         self.failure: BaseException | None = None

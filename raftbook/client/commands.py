@@ -3,13 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import (
-    AsyncIterable,
-    AsyncIterator,
-    Iterable,
-    Mapping,
-    Sequence,
-)
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final, Unpack, cast
 
@@ -31,28 +25,20 @@ from raftbook.client.arguments import (
     texts,
 )
 from raftbook.client.batch_sender import Mode
-from raftbook.client.connection import READ_WAIT_S, Connected
+from raftbook.client.connection import Connected
 from raftbook.client.own_ids import AccountLike, IdLike
 from raftbook.client.plain_values import plain
 from raftbook.client.session import DEFAULT_WAIT_S
 from raftbook.client.tables import documents_of
 from raftbook.client.transport.answers import document_of
 from raftbook.client.transport.search import send_once
-from raftbook.errors import (
-    InvalidCommandError,
-)
+from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import AddInstrument
 
 if TYPE_CHECKING:
     from datetime import date
 
-    from raftbook.client.documents import (
-        Changes,
-        FixSession,
-        Order,
-        OrderFields,
-        Report,
-    )
+    from raftbook.client.documents import Changes, FixSession, Order, OrderFields, Report
 
 COMPARE_TIMEOUT_S: Final = 600.0
 """The timeout of `compare_checkpoint`. It is long, since the instance may read all its stored block hashes."""
@@ -541,17 +527,8 @@ class Commands(Connected):
         It needs an admin key. Raises ProblemError with the code `transfer_refused` if the node cannot lead, and
         OutcomeUnknownError if the transfer was not confirmed in time.
         """
-        path, parameters = "/v1/cluster/leader", given(node_id=node_id)
-        await self._connection.learn_cluster()
-        answer = await send_once(
-            self._connection.http,
-            self._connection.nodes,
-            "POST",
-            path,
-            parameters,
-            timeout_s=self._connection.timeout_s + READ_WAIT_S,
-        )
-        return cast("dict[str, str]", document_of(answer))["leader"]
+        answer = await self._connection.send_once("POST", "/v1/cluster/leader", given(node_id=node_id))
+        return str(answer["leader"])
 
     async def end_fix_session(self, sender: str, target: str) -> FixSession:
         """Closes the connection of a FIX session. Its client can log on again, and loses no report.
@@ -580,16 +557,7 @@ class Commands(Connected):
             raise TypeError(f"accept_report_loss: expected True or False; got {shortened(accept_report_loss)}")
         path = f"/v1/fix/sessions/{quoted(sender=sender)}/{quoted(target=target)}{action}"
         parameters = {"accept_report_loss": "true"} if accepts else {}
-        await self._connection.learn_cluster()
-        answer = await send_once(
-            self._connection.http,
-            self._connection.nodes,
-            method,
-            path,
-            parameters,
-            timeout_s=self._connection.timeout_s + READ_WAIT_S,
-        )
-        return cast("FixSession", document_of(answer))
+        return cast("FixSession", await self._connection.send_once(method, path, parameters))
 
     async def compare_checkpoint(self, checkpoint: str) -> int:
         """Compares another participant's checkpoint with the history of an instance.

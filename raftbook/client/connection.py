@@ -4,20 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterator,
-    Callable,
-    Iterable,
-    Iterator,
-    Mapping,
-    Sequence,
-)
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager, nullcontext
 from copy import copy
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Self, cast
+from typing import TYPE_CHECKING, Any, Final, Self, cast
 
 from msgspec import UNSET
 
@@ -40,25 +32,21 @@ from raftbook.client.pipelining import Pipeline
 from raftbook.client.session import Session
 from raftbook.client.submitting import Submitting
 from raftbook.client.transport import binary
-from raftbook.client.transport.answers import Answer
+from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
-from raftbook.client.transport.health import NodeWatch, leave_throttling_proxy
+from raftbook.client.transport.health import leave_throttling_proxy, watching
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
 from raftbook.client.transport.proxy import dialler_of
-from raftbook.client.transport.search import answering_urls, read_anywhere
+from raftbook.client.transport.search import answering_urls, read_anywhere, send_once
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.slots import LaterRequest, SharedRequest
 from raftbook.client.transport.stream_connection import Encoding, Streams
-from raftbook.errors import (
-    ConfigError,
-    NoQuorumError,
-    ProblemError,
-)
+from raftbook.errors import ConfigError, NoQuorumError, ProblemError
 from raftbook.notary.voters import Voters
 from raftbook.security.signing import MEMBERS_HEADER
 from raftbook.security.tls import client_context
@@ -66,11 +54,7 @@ from raftbook.security.tls import client_context
 if TYPE_CHECKING:
     import httpx2
 
-    from raftbook.client.documents import (
-        Cluster,
-        ReadOptions,
-        Report,
-    )
+    from raftbook.client.documents import Cluster, ReadOptions, Report
 
 READ_WAIT_S: Final = 5.0
 """The longest time that a read waits for its node to reach the requested log index."""
@@ -159,7 +143,7 @@ class ClusterConnection:
         clock = asyncio.get_running_loop().time
         deadline = clock() + wait_s
         try:
-            async with NodeWatch(self.http, self.nodes, self.nodes.current, interrupts=True):
+            async with watching(self.http, self.nodes, self.nodes.current):
                 return await self.ask(path, asked, wait_s)
         except LostAnswerError:
             left_s = max(0.0, deadline - clock())
@@ -175,7 +159,7 @@ class ClusterConnection:
         """Runs a call with results of `documents` and `filled`, at a node that stays the client's until it ends."""
         await self.choose_node()
         terms = Terms(mode, len(documents), wait_s, self.timeout_s if busy_s is None else busy_s, self.timeout_s)
-        with self.leader.sending() as reported:
+        with self.leader as reported:
             reports = await self.submitting.call(documents, terms)
             if mode is Mode.ONCE and not all(map(is_definite, reports)):
                 self.leader.doubt()
@@ -193,7 +177,7 @@ class ClusterConnection:
         terms = Terms(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self.timeout_s)
         sender = self.submitting.open_sender(terms)
         try:
-            with self.leader.sending() as reported:
+            with self.leader as reported:
                 yield Pipeline(self.submitting, sender, window, reported, self.filled)
         finally:
             self.submitting.close_sender(sender)
@@ -259,7 +243,7 @@ class ClusterConnection:
     async def _stay(self) -> AsyncIterator[Callable[[Report], None]]:
         if not self.http.is_closed:  # If the client is closed, the session raises the error.
             await self.choose_node()
-        with self.leader.sending() as reported:
+        with self.leader as reported:
             yield reported
 
     def feed_streams(self, feed_urls: Sequence[str] = ()) -> FeedStreams:
@@ -288,6 +272,12 @@ class ClusterConnection:
     async def ask(self, path: str, parameters: dict[str, str], wait_s: float = 0.0) -> Answer:
         """Sends a GET request to the nodes that are known so far."""
         return await read_anywhere(self.http, self.nodes, path, parameters, timeout_s=self.timeout_s, wait_s=wait_s)
+
+    async def send_once(self, method: str, path: str, parameters: dict[str, str]) -> Any:
+        """Sends a request that must not run twice, and returns the document of its answer."""
+        await self.learn_cluster()
+        timeout_s = self.timeout_s + READ_WAIT_S
+        return document_of(await send_once(self.http, self.nodes, method, path, parameters, timeout_s=timeout_s))
 
     async def learn_voters(self) -> None:
         """Learns the addresses of the nodes. If one node refuses the key, the others may still take it."""

@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
 from raftbook.client.arguments import Forwarded, missing_id, named_order_ids
 from raftbook.client.transport.failures import cause_of
-from raftbook.errors import InvalidCommandError, OutcomeUnknownError
+from raftbook.errors import OutcomeUnknownError
 from raftbook.formats.json import value_of_field
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.commands import TABLE
@@ -25,15 +23,6 @@ _OF_ORDERS: Final = frozenset({"new", "cancel", "replace"})
 _OF_LISTS: Final = frozenset({"new_list"})
 
 
-def encoded(commands: object) -> bytes:
-    """Returns JSON for one or several commands. Raises InvalidCommandError if a value cannot be written as JSON."""
-    try:
-        return msgspec.json.encode(commands)
-    except (TypeError, ValueError, OverflowError, RecursionError) as error:
-        detail = f"a command cannot be written as JSON ({error}); give numbers and text only"
-        raise InvalidCommandError(detail) from error
-
-
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:
     """Returns the command with an absolute `not_after` in place of `valid_for_s`. `now_ns` is log time. O(fields).
 
@@ -41,6 +30,8 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     (engine/state/refused_orders.py), and no copy runs if it reaches the log after that limit. An invalid `valid_for_s`
     is left as it is, so that the node reports the error.
     """
+    if "not_after" not in document and "valid_for_s" not in document:
+        return {**document, "not_after": now_ns + int(LIFETIME_S * 1e9)}
     if (own := value_of_field(document.get("not_after"))) is not None:
         # `not_after` may still be raw JSON, from a file or an instance. If so, replace it with the decoded number.
         is_raw = type(own) is int and own is not document["not_after"]

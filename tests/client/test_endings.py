@@ -128,7 +128,7 @@ async def test_a_report_that_races_with_its_cancellation_does_not_end_the_sessio
 async def test_an_unserializable_command_fails_immediately_and_affects_no_other():
     connection = Connection(report(1))
     async with Session(ScriptedStreams(connection)) as session:
-        with pytest.raises(InvalidCommandError, match="cannot be written as json"):
+        with pytest.raises(InvalidCommandError, match="cannot be written as JSON"):
             session.send({"op": "new", "client_order_id": "a", "quantity": object()})
         connection.incoming.put_nowait(report(1))
         assert (await session.send({"op": "new", "client_order_id": "b"}))["status"] == "accepted"

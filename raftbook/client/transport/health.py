@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import count
 from typing import Final
 
@@ -22,6 +22,7 @@ READY_TIMEOUT_S: Final = 1.0
 """A suspected node has failed if its answer takes this much longer than that of a ready node."""
 ASK_AGAIN_S: Final = 0.25
 LONGEST_PAUSE_S: Final = 1.25
+type _Leave = Callable[[HttpExchange, Nodes, str], Awaitable[None]]
 
 
 def probe_pause_s(failures: int, longest_s: float = LONGEST_PAUSE_S) -> float:
@@ -91,39 +92,27 @@ def not_ready(url: str) -> LostAnswerError:
     return LostAnswerError(f"{url} did not answer, and is not ready")
 
 
-class NodeWatch:
-    """A context manager that watches the node at `url` while its block waits for that node.
+@asynccontextmanager
+async def watching(
+    http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = True, leave: _Leave = leave_if_failed
+) -> AsyncIterator[None]:
+    """Runs `leave` once the block has waited SUSPECT_S for the node at `url`.
 
-    After SUSPECT_S, it moves the client to another node if that one is ready and this one is not.
-
-    With `interrupts`, the block then ends with LostAnswerError.
+    With `interrupts`, the block ends with LostAnswerError when the client has left the node.
     """
 
-    def __init__(self, http: HttpExchange, nodes: Nodes, url: str, *, interrupts: bool = False) -> None:
-        self._http, self._nodes, self._url, self._interrupts = http, nodes, url, interrupts
-        self._limit = asyncio.timeout(None)
-        self._watching: asyncio.TimerHandle | asyncio.Task[None]
+    async def watch() -> None:
+        await leave(http, nodes, url)
+        limit.reschedule(0 if interrupts else None)
 
-    async def __aenter__(self) -> None:
-        await self._limit.__aenter__()
-        # Start watching only after SUSPECT_S. A timer is cheaper than a task.
-        self._watching = asyncio.get_running_loop().call_later(SUSPECT_S, self._start)
+    def start() -> None:
+        if len(nodes) > 1:
+            stack.callback(asyncio.create_task(watch(), name="watch the node").cancel)
 
-    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, _: object) -> None:
-        self._watching.cancel()
-        try:
-            await self._limit.__aexit__(kind, error, None)
-        except TimeoutError:
-            raise not_ready(self._url) from None
-
-    def _start(self) -> None:
-        if len(self._nodes) > 1:
-            self._watching = asyncio.create_task(self._watch(), name="watch the node")
-
-    async def _watch(self) -> None:
-        await self._leave()
-        if self._interrupts:
-            self._limit.reschedule(0)
-
-    async def _leave(self) -> None:
-        await leave_if_failed(self._http, self._nodes, self._url)
+    limit = asyncio.timeout(None)
+    try:
+        async with limit, AsyncExitStack() as stack:
+            stack.callback(asyncio.get_running_loop().call_later(SUSPECT_S, start).cancel)
+            yield
+    except TimeoutError as error:
+        raise (not_ready(url) if limit.expired() else error) from None

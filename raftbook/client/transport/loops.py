@@ -67,8 +67,9 @@ class PerLoop[T]:
         self._values: dict[Home, T] = {}
 
     def get(self) -> T:
-        here = Home.here()
-        if (value := self._values.get(here)) is None:
+        key: Any = os.getpid(), asyncio.get_running_loop()  # It equals a Home, and is cheaper to make.
+        if (value := self._values.get(key)) is None:
+            here = Home.here()
             for home in list(self._values):
                 is_over = home.loop.is_closed() or (len(self._values) >= MOST_LOOPS and not home.loop.is_running())
                 # After a fork, keep the parent's values: their finalizers could disturb its sockets.

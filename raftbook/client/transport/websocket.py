@@ -62,13 +62,17 @@ class WebSocket(ClientConnection):
         self._has_ended = self._is_paused = False
         self._waiter: asyncio.Future[None] | None = None
 
+    @property
+    def is_open(self) -> bool:
+        return self.protocol.state is OPEN
+
     async def keepalive(self) -> None:
         """Pings, and ends the connection if no bytes follow. The pong itself may be queued behind many messages."""
         assert self.ping_interval is not None
         assert self.ping_timeout is not None
         while True:
             await asyncio.sleep(self.ping_interval)
-            if self.state.name == "OPEN" and not self.has_other_pings:
+            if self.is_open and not self.has_other_pings:
                 self.protocol.send_ping(b"")
                 self.send_data()
             arrivals = self.arrivals
@@ -99,7 +103,7 @@ class WebSocket(ClientConnection):
 
     def write(self, messages: Sequence[tuple[bytes, bool]]) -> bool:
         """Sends short (message, is text) in one write, if the socket is open and has room. After False, use `send`."""
-        if self.paused or self.protocol.state is not OPEN or self.transport.is_closing():
+        if self.paused or not self.is_open or self.transport.is_closing():
             return False
         pieces, masks = [], secrets.token_bytes(4 * len(messages))
         for place, (message, is_text) in enumerate(messages):

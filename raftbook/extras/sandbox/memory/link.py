@@ -15,13 +15,13 @@ from websockets.protocol import Protocol, Side
 from raftbook.client.batch_sender import Mode
 from raftbook.client.client import RaftbookClient
 from raftbook.client.connection import ClusterConnection
-from raftbook.client.outgoing import Outgoing, encoded, outcome_unknown
+from raftbook.client.outgoing import Outgoing, outcome_unknown
 from raftbook.client.submitting import Submitting
 from raftbook.client.transport.answers import Answer, answer_of, refusal
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.nodes import may_have_been_taken
-from raftbook.client.transport.stream_connection import Message, StreamConnection, StreamEndedError, Streams
+from raftbook.client.transport.stream_connection import Message, StreamConnection, StreamEndedError, Streams, encoded
 from raftbook.errors import UnreachableError
 from raftbook.extras.sandbox.memory.calls import Calls
 from raftbook.extras.sandbox.memory.service import NODE, MemoryService
