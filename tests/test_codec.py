@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from librt.strings import BytesWriter
 from msgspec.structs import astuple, replace
 
-from raftbook.engine import EditQuestion, RefundQuestion
+from raftbook.engine import Capture, EditQuestion, Hold, RefundQuestion, Release, TransferList, WaiveReferences
 from raftbook.errors import SnapshotError
 from raftbook.vocabulary import (
     MAX_COMMAND_BYTES,
@@ -476,7 +476,7 @@ MALFORMED = {
     "a key id that is a number": cbor2.dumps([1, 10, 7, None]),
     "a key's name with a space": new_key(name="the desk"),
     "a key's name of 65 characters": new_key(name="n" * 65),
-    "a role of later": new_key(role=4),
+    "a role of later": new_key(role=5),
     "a role in words": new_key(role="admin"),
     "accounts that are text": new_key(accounts="alice"),
     "an account of a key with a space": new_key(accounts=["al ice"]),
@@ -954,6 +954,7 @@ COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
 COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27, SetAccountLimits: 28}
 COMMAND_TYPES |= {AddQuestion: 29, SettleQuestion: 30, CorrectTrade: 31, CorrectSettlement: 32, CorrectQuestion: 33}
 COMMAND_TYPES |= {PayDividend: 34, CorrectPayment: 35, EditQuestion: 36, RefundQuestion: 37}
+COMMAND_TYPES |= {TransferList: 38, Hold: 39, Capture: 40, Release: 41, WaiveReferences: 42}
 
 
 def as_it_stands(event):
@@ -964,6 +965,8 @@ def as_it_stands(event):
     fields = list(astuple(event))
     if isinstance(event, Rejection):
         fields[5] = [COMMAND_TYPES[type(event.command)], *without_later_fields(event.command)]
+    if isinstance(event, TransferEvent):
+        fields = shortened(fields, (10, 14))
     if isinstance(event, Trade):
         fields = shortened(fields, (16, 18, 20, 22))
     if isinstance(event, InstrumentEvent):
@@ -986,6 +989,12 @@ LENGTHS = {
     CorrectSettlement: (4, 5),
     CorrectQuestion: (5, 7),
     PayDividend: (6, 7),
+    **dict.fromkeys((Deposit, Withdraw), (5, 7)),
+    Transfer: (6, 8),
+    TransferList: (4, 6),
+    Hold: (7, 10),
+    Capture: (4, 7),
+    Release: (3, 6),
 }
 
 

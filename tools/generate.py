@@ -23,7 +23,16 @@ from raftbook.formats.json import answers
 from raftbook.formats.json.forms import FORMS
 from raftbook.serving.api.http import answers as http_answers
 from raftbook.vocabulary.fields import Time
-from raftbook.vocabulary.types import EventKind, OrderStatus, OrderType, Role, Side, TimeInForce, TradingStatus
+from raftbook.vocabulary.types import (
+    EventKind,
+    HoldStatus,
+    OrderStatus,
+    OrderType,
+    Role,
+    Side,
+    TimeInForce,
+    TradingStatus,
+)
 
 PROJECT_FOLDER: Final = Path(__file__).resolve().parent.parent
 DOCUMENTS: Final = PROJECT_FOLDER / "raftbook" / "formats" / "json" / "documents" / "records.py"
@@ -38,6 +47,7 @@ WORDS: Final = {
     "OrderStatusName": OrderStatus,
     "TradingStatusName": TradingStatus,
     "RoleName": Role,
+    "HoldStatusName": HoldStatus,
     "EventName": EventKind,
 }
 """Names for the types of words. Other words are plain strings."""
@@ -54,6 +64,8 @@ TYPES: Final[Mapping[str, Any]] = {
     "Asset": answers.Asset,
     "Balance": answers.Balance,
     "Adjustment": answers.Adjustment,
+    "Hold": answers.Hold,
+    "Leg": answers.Leg,
     "ClusterNode": http_answers.Peer,
     "Node": http_answers.Node,
 }

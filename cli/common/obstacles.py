@@ -39,12 +39,12 @@ async def refusal_of_key(client: RaftbookClient, access: Access, account: str | 
         return None  # No check is needed without a key: if keys are required, the caller's own reads fail as well.
     key, needed = parse_key(access.api_key), Role.ADMIN if account is None else Role.TRADE
     try:
-        if key.role < needed:
+        if not key.role.includes(needed):
             await client.keys()  # This read needs an admin key, if keys are required.
         elif account is not None and key.role is not Role.ADMIN:
             await client.balances(account=account)
     except ProblemError as problem:
-        if key.role < needed:
+        if not key.role.includes(needed):
             return (
                 f"key {key.key_id} has the role {key.role.label}, but this needs the role {needed.label}; an "
                 "administrator can create such a key with `raftbook account create`"

@@ -32,6 +32,7 @@ class Job(Enum):
     HISTORY_RESTORING = "restore all of its damaged history", 0, inf
     HISTORY_END = "confirm the end of its history", 0, inf
     HISTORY_INDEX = "index or convert its history", 0, inf
+    HISTORY_REFERENCES = "index the references of its payments", 0, inf
     HISTORY_COPY = "copy its history, to fill a gap or to make it smaller", 0, inf
     HISTORY_REPLAY = "fill a gap of its history from its own log", 0, 600.0
     HISTORY_ADOPTION = "fill a gap of its history from the adopted file", 0, inf

@@ -82,8 +82,8 @@ if TYPE_CHECKING:
         Usage,
     )
 
-DIGEST_WAIT_S: Final = 60.0
-"""The extra time that the client allows a node to compute the digest of its state."""
+DIGEST_WAIT_S: Final = 600.0
+"""The extra time that the client allows a node to compute the digest of its state. A snapshot may take as long."""
 ORDERS_PER_PAGE: Final = 10_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """The most rows that a node returns for each side of a book, by market data level."""

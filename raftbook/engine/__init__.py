@@ -12,6 +12,7 @@ Each file imports only files that are listed below it, except for two types that
     exchange.py                 executes an entry: steps, expiries, commands, payouts, indications; and reads the state
     plain_calls.py              checks the arguments of `limit` and the like, and makes them the current command
     snapshot.py                 the state as plain values, and back
+    money_snapshot.py           the part of a snapshot that has assets, balances, references and holds
     invariants.py               checks the invariants of the whole state
     money_invariants.py         the invariants of balances, holds and positions
     timers.py                   all that happens at a log time, without a command
@@ -23,7 +24,10 @@ Each file imports only files that are listed below it, except for two types that
     schedules.py                `set_schedule`, and the steps that the clock takes
     trading_status.py           instruments, their fees, limits and status, the end of an auction
     controls.py                 accounts that are blocked, `cancel_after`, and `set_account_limits`
-    funds.py                    commands about assets, transfers and credit
+    holds.py                    money that is set aside until it is captured or released
+    transfers.py                deposits, withdrawals and transfers, alone or in a list
+    references.py               lets each reference of a payment count once
+    funds.py                    commands about assets and credit
     api_keys.py                 commands about API keys
     nodes.py                    which nodes belong to the cluster, and which of them should vote
     session_commands.py         commands of FIX sessions: connections, marks, and requests about orders
@@ -52,6 +56,8 @@ Each file imports only files that are listed below it, except for two types that
     trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
 
     state/state.py              what the exchange knows: books, accounts, funds, keys, nodes, refusals
+    state/open_holds.py         the holds that have not ended
+    state/refused_transfers.py  the references of refused payments
     state/by_symbol.py          a read-only mapping over all symbols
     state/event_writer.py       stamps and collects the events
     state/outcome.py            the result of a plain call
@@ -118,6 +124,7 @@ from raftbook.vocabulary.commands import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    Capture,
     ClearBook,
     Command,
     CorrectPayment,
@@ -128,6 +135,7 @@ from raftbook.vocabulary.commands import (
     Deposit,
     EditQuestion,
     Entry,
+    Hold,
     Malformed,
     NewList,
     NewOrder,
@@ -135,6 +143,7 @@ from raftbook.vocabulary.commands import (
     PromoteNode,
     RaiseLevel,
     RefundQuestion,
+    Release,
     RemoveNode,
     ReplaceOrder,
     RevokeKey,
@@ -150,7 +159,9 @@ from raftbook.vocabulary.commands import (
     SettleQuestion,
     Tick,
     Transfer,
+    TransferList,
     Uncross,
+    WaiveReferences,
     Withdraw,
 )
 from raftbook.vocabulary.events import (
@@ -163,6 +174,7 @@ from raftbook.vocabulary.events import (
     Event,
     FeesEvent,
     FillCorrection,
+    HoldEvent,
     Indication,
     InstrumentEvent,
     KeyEvent,
@@ -183,6 +195,7 @@ from raftbook.vocabulary.events import (
     Trade,
     TradeBroken,
     TransferEvent,
+    WaiverEvent,
 )
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.fields import Offset, Phase
@@ -192,8 +205,10 @@ from raftbook.vocabulary.records import (
     AdjustmentRecord,
     AssetRecord,
     BalanceRecord,
+    HoldRecord,
     Instrument,
     KeyRecord,
+    Leg,
     NodeRecord,
     PositionRecord,
     Schedule,
@@ -205,6 +220,7 @@ from raftbook.vocabulary.types import (
     Cause,
     EventKind,
     FeeAsset,
+    HoldStatus,
     IfReached,
     ListType,
     Number,
@@ -249,6 +265,7 @@ __all__ = [
     "CancelAfter",
     "CancelAll",
     "CancelOrder",
+    "Capture",
     "Cause",
     "ClearBook",
     "Command",
@@ -267,12 +284,17 @@ __all__ = [
     "FeeAsset",
     "FeesEvent",
     "FillCorrection",
+    "Hold",
+    "HoldEvent",
+    "HoldRecord",
+    "HoldStatus",
     "IfReached",
     "Indication",
     "Instrument",
     "InstrumentEvent",
     "KeyEvent",
     "KeyRecord",
+    "Leg",
     "LevelEvent",
     "ListType",
     "Malformed",
@@ -300,6 +322,7 @@ __all__ = [
     "Reason",
     "RefundQuestion",
     "Rejection",
+    "Release",
     "RemoveNode",
     "ReplaceOrder",
     "RevokeKey",
@@ -330,10 +353,13 @@ __all__ = [
     "TradingStatus",
     "Transfer",
     "TransferEvent",
+    "TransferList",
     "TransferType",
     "Trigger",
     "Uncross",
     "UsageRecord",
+    "WaiveReferences",
+    "WaiverEvent",
     "Weekday",
     "Withdraw",
     "is_compiled",

@@ -24,6 +24,8 @@ def fault_of_accounts(role: Role, accounts: tuple[str, ...]) -> str | None:
         return "an admin key is for all accounts"
     if role is Role.TRADE and not accounts:
         return "a trade key needs at least one account to trade for"
+    if role is Role.MONEY and not accounts:
+        return "a money key needs at least one account to pay from"
     return None
 
 

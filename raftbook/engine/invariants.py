@@ -55,6 +55,7 @@ from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     DAY_NS,
     HUNDRED_PERCENT,
+    LEDGER_LEVEL,
     MAX_INTEGER,
     MOST_NODES,
     MOST_VOTERS,
@@ -65,6 +66,7 @@ from raftbook.vocabulary.types import (
     TRANSFER_LIMIT_LEVEL,
     VENUE_LEVEL,
     WORK_LEVEL,
+    HoldStatus,
     Number,
     Reason,
     Side,
@@ -830,6 +832,16 @@ def _check_transfers(state: State) -> None:
     )
     if queue is None:
         return
+    funds, is_ledger = state.funds, state.feature_level >= LEDGER_LEVEL
+    for refused in funds.refusals.rows.values():
+        let_others_run()
+        is_alone = funds.known(refused.account, refused.reference) is refused
+        require(refused.reason is not None and is_alone, "a refused reference is not in use")
+    for hold in funds.holds.records():
+        let_others_run()
+        is_due = hold.expire_time is not None and hold.expire_time <= state.writer.time
+        require(hold.status is HoldStatus.OPEN and not is_due, "a hold ends when its time has come")
+        require(hold.reference not in transfers.get(hold.account, ()), "an open hold has its reference alone")
     require(all(transfers.values()), "an account is listed only while it has references")
     require(sum(map(len, transfers.values())) == len(queue), "every known transfer is in the queue once")
     time = 0
@@ -839,6 +851,7 @@ def _check_transfers(state: State) -> None:
         is_found = of_account is not None and of_account.get(answered.reference) is answered
         require(is_found, "a transfer is found under its account and reference")
         require(time <= answered.time <= state.writer.time, "transfers are in the order of log time")
+        require(not is_ledger or answered.reason is None, "refusals have their own table from level 9 on")
         time = answered.time
 
 

@@ -21,6 +21,7 @@ from mypy_extensions import i64
 
 from raftbook.engine.instrument.listing import Fees
 from raftbook.engine.invariants import check_state
+from raftbook.engine.money_snapshot import each_row, finish_money, money_row, restore_money
 from raftbook.engine.schedules import fault_of_schedule, keep_schedule, plan
 from raftbook.engine.sessions.invariants import check_sessions
 from raftbook.engine.sessions.rows import restore_sessions, rows_of_sessions
@@ -42,9 +43,7 @@ from raftbook.vocabulary.events import Indication, OrderState, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import (
     AccountLimits,
-    AccountRecord,
     AdjustmentRecord,
-    AssetRecord,
     Halt,
     Instrument,
     KeyRecord,
@@ -54,17 +53,12 @@ from raftbook.vocabulary.records import (
 )
 from raftbook.vocabulary.snapshot_rows import (
     AdjustmentRow,
-    AnsweredTransfer,
-    AssetRow,
-    BalanceRow,
     BookRow,
     ExchangeRow,
     InstrumentRow,
     LimitsRow,
     ListedRow,
-    MoneyRow,
     OrderRow,
-    OwnFeesRow,
     PositionRow,
     RefusedListRow,
     RefusedOrderRow,
@@ -146,7 +140,7 @@ def take_snapshot(state: State, sessions: Sessions) -> list[PlainValue]:
         [_refused_order_to_list(refused, level) for refused in state.refused_orders],
         plain((keys.most_keys, [*keys.records.values()]), level) if has_keys else None,
         plain([*state.nodes.values()], level) if has_nodes else None,
-        _money_of(state, sessions),
+        money_row(state, is_needed=bool(state.old_invitations) or has_sessions),
         plain([*state.old_invitations.items()], level) if state.old_invitations or has_sessions else None,
         [sessions.last_id, rows_of_sessions(sessions, level)] if has_sessions else None,
         _limits_of(state),
@@ -254,33 +248,6 @@ def _refused_order_to_list(refused: RefusedOrder, level: int) -> PlainValue:
     return written
 
 
-def _money_of(state: State, sessions: Sessions) -> list[PlainValue] | None:
-    """Returns the MoneyRow, or None if all its lists are empty and there are no old invitations or sessions."""
-    funds, level = state.funds, state.feature_level
-    books = {book.symbol: book for book in state.catalog.unarchived()}
-    settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
-    lists: list[object] = [
-        [AssetRow(**record._asdict(), came_in=funds.came_in[asset]) for asset, record in funds.assets.items()],
-        [
-            BalanceRow(name, asset, balance.amount, balance.credit_limit)
-            for name, account in sorted(state.registry.accounts.items())
-            for asset, balance in sorted(account.balances.items())
-            if balance.amount or balance.credit_limit
-        ],
-        [
-            OwnFeesRow(symbol, account, fees.maker, fees.taker)
-            for symbol, settlement in settlements
-            if settlement is not None
-            for account, fees in sorted(settlement.own_fees.items())
-        ],
-        [record for _, record in sorted(state.accounts.items())],
-        funds.known_transfers(),
-    ]
-    if any(lists) or state.old_invitations or sessions.last_id > 0:
-        return write_row(MoneyRow, plain(lists, level), level)
-    return None
-
-
 def _limits_of(state: State) -> list[PlainValue] | None:
     """Returns the LimitsRow, or None if no limit is set."""
     limiter, level = state.registry.limits, state.feature_level
@@ -324,7 +291,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     """Fill a new exchange with the snapshot's state. O(n log n).
 
     Raises ValueError if `data` is not a valid snapshot, and LevelUnknownError if this release does not know its level.
-    With `use_up`, the lists of orders are emptied as they are read. `trust_closed` is as in `check_state`.
+    With `use_up`, the long lists are emptied as they are read. `trust_closed` is as in `check_state`.
     """
     version = data[0] if isinstance(data, list | tuple) and data else None
     if type(version) is not int or version < _VERSION_WITHOUT_KEYS:
@@ -352,7 +319,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     _restore_senders(state, row.senders or [])
 
     money = row.money
-    own_fees = {} if money is None else _restore_accounts(state, money)
+    own_fees = {} if money is None else restore_money(state, money, use_up)
     read_orders = partial(_restore_orders, state, use_up)
     waiting: list[Order] = []
     for book in _between_archived(state, row, trust_closed):
@@ -360,7 +327,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
     _restore_unpaid(state, row.books)
     known: _ByOrderId[Order | bytes] = _ByOrderId()
     for account_name, rows in row.closed_orders:
-        _restore_closed(state, account_name, _each(rows, use_up), known, trust_closed)
+        _restore_closed(state, account_name, each_row(rows, use_up), known, trust_closed)
     registry.closed.time = row.time
     if row.closed_table is not None:
         registry.closed.restore_table(*row.closed_table)
@@ -371,9 +338,7 @@ def restore_into(state: State, sessions: Sessions, data: object, *, use_up: bool
         restore_sessions(state, sessions, *row.sessions)
     _restore_groups(state, sessions, row.books, live)
     _retire_ended(state)
-    _find_debts(state)
-    if _money_of(state, sessions) != plain(money, level):
-        raise ValueError("snapshot: what accounts have is not sorted, occurs twice, or belongs to nothing")
+    finish_money(state, money, is_needed=bool(state.old_invitations) or sessions.last_id > 0)
     try:
         check_state(state, trust_closed=trust_closed)
         check_sessions(state, sessions)
@@ -450,38 +415,6 @@ def _restore_adjustments(state: State, rows: list[object] | None) -> None:
         state.adjustments.add(AdjustmentRecord._make(values))
 
 
-def _find_debts(state: State) -> None:
-    for name, account in state.registry.accounts.items():
-        let_others_run()
-        for asset, balance in account.balances.items():
-            state.funds.note_debt(name, asset, balance)
-
-
-def _restore_accounts(state: State, money: MoneyRow) -> dict[str, dict[str, Fees]]:
-    """Restores assets, balances, account records and transfers. Returns the per-account fees, by symbol and account."""
-    funds, registry, level = state.funds, state.registry, state.feature_level
-    for of_asset in money.assets:
-        funds.add_asset(AssetRecord._make([getattr(of_asset, field) for field in AssetRecord._fields]))
-        funds.came_in[of_asset.asset] = of_asset.came_in
-    for fields in money.balances:
-        let_others_run()
-        row = read_row(BalanceRow, fields, level)
-        if row.asset not in funds.assets:
-            raise ValueError(f"snapshot: account {row.account} has an unknown asset, {row.asset!r}")
-        balance = funds.balance(registry.account(row.account), row.asset)
-        balance.amount, balance.credit_limit = row.balance, row.credit_limit
-        funds.credit[row.asset] += row.credit_limit
-    for account in money.accounts:
-        state.keep_account(AccountRecord(*account))
-    for fields in money.transfers:
-        let_others_run()
-        funds.remember(read_row(AnsweredTransfer, fields, level))
-    own_fees: dict[str, dict[str, Fees]] = {}
-    for fees in money.own_fees:
-        own_fees.setdefault(fees.symbol, {})[fees.account] = Fees(fees.maker_fee, fees.taker_fee)
-    return own_fees
-
-
 def _restore_keys(keys: ApiKeys, most_keys: int, rows: list[KeyRow]) -> None:
     keys.most_keys = most_keys
     for row in rows:
@@ -491,21 +424,9 @@ def _restore_keys(keys: ApiKeys, most_keys: int, rows: list[KeyRow]) -> None:
         keys.add(record)
 
 
-def _each(rows: object, use_up: bool) -> Iterator[object]:
-    if not isinstance(rows, list | tuple):
-        raise ValueError(f"snapshot: orders must be a list, not {rows!r}")  # noqa: TRY004 (wrong data, not a wrong call)
-    if not use_up or isinstance(rows, tuple):
-        yield from rows
-        return
-    # Each row is freed as soon as its order is made. This saves 180 MB for a million orders.
-    rows.reverse()
-    while rows:
-        yield rows.pop()
-
-
 def _restore_orders(state: State, use_up: bool, rows: object) -> list[Order]:
     orders, request = [], OrderRequest()
-    for fields in _each(rows, use_up):
+    for fields in each_row(rows, use_up):
         row = _read_order(state, fields)
         listing = state.catalog.book(row.symbol).listing
         orders.append(order_of(row, request, listing, state.registry.account(row.account)))

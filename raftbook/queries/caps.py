@@ -9,13 +9,15 @@ from operator import attrgetter
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.queries import State
 from raftbook.queries.attention import need
-from raftbook.vocabulary.types import MOST_NODES, MOST_SESSIONS, TRANSFERS_KEPT_NS
+from raftbook.vocabulary.types import LEDGER_LEVEL, MOST_NODES, MOST_SESSIONS, TRANSFERS_KEPT_NS
 
 
 def cap_needs(state: State, now_ns: int) -> Iterator[dict[str, str]]:
     """Yields an operator alert (a need) for each cap that is at least 80 % used. O(keys)."""
     exchange = state.exchange
     most_kept, transfers = KEPT_IN_ALL * exchange.registry.closed.kept, exchange.funds.queue or ()
+    if exchange.feature_level >= LEDGER_LEVEL:
+        transfers = ()
     caps = (
         (
             sum(key.revoked_at is None for key in exchange.api_keys.records.values()),
@@ -30,7 +32,7 @@ def cap_needs(state: State, now_ns: int) -> Iterator[dict[str, str]]:
         (
             len(transfers) - bisect_left(transfers, now_ns - TRANSFERS_KEPT_NS, key=attrgetter("time")),
             most_kept,
-            "deposits, withdrawals and transfers in 30 days; make fewer and larger ones",
+            "deposits, withdrawals and transfers in 30 days; `raftbook cluster upgrade` lifts this limit",
         ),
         (
             len(exchange.sessions.by_id),

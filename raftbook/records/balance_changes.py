@@ -10,6 +10,7 @@ from raftbook.vocabulary.events import (
     AccountEvent,
     Event,
     FillCorrection,
+    HoldEvent,
     MovementEvent,
     OrderEvent,
     PositionEvent,
@@ -77,6 +78,8 @@ def _touched_by(event: Event, instruments: Mapping[str, Instrument]) -> list[tup
         return [*traded, *[(instrument.fee_account, asset) for asset in fee_assets]]
     if isinstance(event, TransferEvent):
         return [(event.account, event.asset), (event.to_account, event.asset)]
+    if isinstance(event, HoldEvent):
+        return [(event.hold.account, event.hold.asset)]
     if isinstance(event, PositionEvent | MovementEvent):
         return [(event.account, event.asset)]
     return [(event.account.account, event.asset)] if isinstance(event, AccountEvent) else []

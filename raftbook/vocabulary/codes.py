@@ -136,6 +136,9 @@ FILL_CORRECTED: Final = 52
 MONEY_MOVED: Final = 53
 TRADE_BROKEN: Final = 54
 QUESTION_EDITED: Final = 55
+HOLD_CHANGED: Final = 56
+HOLD_REJECTED: Final = 57
+REFERENCES_WAIVED: Final = 58
 
 ORDER_FILLED: Final = 0
 """The kind of an events.OrderFilled record, which is not an event."""

@@ -27,6 +27,7 @@ from raftbook.vocabulary.commands import (
     AddQuestion,
     Command,
     CorrectQuestion,
+    CreateKey,
     EditQuestion,
     LoggedCommand,
     Malformed,
@@ -37,6 +38,7 @@ from raftbook.vocabulary.commands import (
     SessionLogon,
     SessionRequest,
     SettleQuestion,
+    TransferList,
     Uncross,
     field_counts,
 )
@@ -47,12 +49,14 @@ from raftbook.vocabulary.fields import (
     Field,
     Flag,
     Items,
+    Nested,
     Orders,
     Text,
     Whole,
     Word,
     fields_of,
 )
+from raftbook.vocabulary.records import HoldRecord, Leg
 from raftbook.vocabulary.stamp_bytes import (
     REFUSED,
     AdmissionRefusal,
@@ -66,6 +70,7 @@ from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     FROM_HEADER,
     IDENTIFIER_PATTERN,
+    LEDGER_LEVEL,
     LONG_COMMANDS_LEVEL,
     MAX_DECIMALS,
     MAX_INTEGER,
@@ -77,7 +82,9 @@ from raftbook.vocabulary.types import (
     VENUE_LEVEL,
     WORDING_LEVEL,
     Number,
+    Role,
     TradingStatus,
+    TransferType,
 )
 
 COMMAND_VERSION: Final = 1
@@ -90,6 +97,9 @@ MAX_QUESTION_BYTES: Final = 5_000
 
 As JSON, it still fits a request.
 """
+MAX_TRANSFER_LIST_BYTES: Final = 12_000
+"""The size limit of a list of transfers. Every valid one fits."""
+_TRANSFER_LIST: Final = encode_item(COMMAND_CLASSES.index(TransferList))
 _LONG_TYPES: Final = [encode_item(COMMAND_CLASSES.index(kind)) for kind in [AddQuestion, EditQuestion]]
 WITH_ANSWERS: Final[list[Any]] = [AddQuestion, SettleQuestion, CorrectQuestion]
 """The commands that contain answers. Below WORDING_LEVEL, an answer must be a name, not free text."""
@@ -171,6 +181,8 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
     most_bytes = MAX_COMMAND_BYTES if feature_level >= LONG_COMMANDS_LEVEL else _MAX_BYTES_WITHOUT_LISTS
     if len(raw) > most_bytes and feature_level >= WORDING_LEVEL and raw[2:4] in _LONG_TYPES:
         most_bytes = MAX_QUESTION_BYTES
+    if len(raw) > most_bytes and feature_level >= LEDGER_LEVEL and raw[2:4] == _TRANSFER_LIST:
+        most_bytes = MAX_TRANSFER_LIST_BYTES
     if len(raw) > most_bytes:
         return Malformed(f"longer than {most_bytes} bytes")
     try:
@@ -324,6 +336,8 @@ def first_level(command: Command) -> int:
     """Returns the lowest feature level that accepts this command."""
     if type(command) in WITH_ANSWERS and type(decode_command(encode_command(command), WORDING_LEVEL - 1)) is Malformed:
         return WORDING_LEVEL
+    if isinstance(command, CreateKey) and command.role is Role.MONEY:
+        return LEDGER_LEVEL
     least = max(FIRST_LEVELS.get(type(command), 1), VENUE_LEVEL if _has_value_of_venue(command) else 1)
     for level in range(NEWEST_LEVEL, max(2, least), -1):
         if field_count(command) not in field_counts(type(command), level - 1):
@@ -399,6 +413,8 @@ def _read_value(field: Field, value: object, values: list[object], feature_level
         if type(value) is not bool:
             raise _InvalidFieldError(f"{name} must be true or false")
         return value
+    if isinstance(kind, Nested):
+        return _read_nested(name, kind, value)
     if isinstance(kind, Orders):
         return _read_orders(value, values, feature_level)
     assert isinstance(kind, Accounts)
@@ -432,6 +448,23 @@ def _read_orders(items: object, of_list: list[object], feature_level: int) -> tu
     return tuple(orders)
 
 
+def _read_nested(name: str, kind: Nested, value: object) -> object:
+    items = value if kind.most else [value]
+    if type(items) is not list or not 0 < len(items) <= max(1, kind.most):
+        raise _InvalidFieldError(f"{name} must be an array of 1 to {kind.most} {kind.noun}")
+    fields, records = _NESTED_FIELDS[kind.record], []
+    for values in items:
+        if type(values) is not list or len(values) != len(fields):
+            raise _InvalidFieldError(f"wrong number of fields in {name}")
+        record = kind.record(*[_read(fields[at], values[at], [], NEWEST_LEVEL) for at in range(len(fields))])
+        if kind.record is Leg and (record.op is TransferType.TRANSFER) is (record.to_account is None):
+            raise _InvalidFieldError(ONLY_TRANSFERS_PAY)
+        records.append(record)
+    return tuple(records) if kind.most else records[0]
+
+
+_NESTED_FIELDS: Final[dict[Any, tuple[Field, ...]]] = {record: fields_of(record) for record in [Leg, HoldRecord]}
+ONLY_TRANSFERS_PAY: Final = "a transfer must have a to_account, and a deposit or a withdrawal must not"
 NOT_OF_ITS_LIST: Final = "each order must have the symbol and the account of its list, and no not_after"
 
 
@@ -460,6 +493,8 @@ def _read_word(name: str, kind: Word, value: object, feature_level: int) -> obje
     enum: Any = type(kind.members[0])
     member = _members_of(enum).get(value) if type(value) is int else None
     if member is None or (feature_level < VENUE_LEVEL and member is TradingStatus.ENDED):
+        raise _InvalidFieldError(no_word(name))
+    if feature_level < LEDGER_LEVEL and member is Role.MONEY:
         raise _InvalidFieldError(no_word(name))
     if feature_level < VENUE_LEVEL and kind.at_level_3 is not None:
         kind = kind.at_level_3

@@ -43,6 +43,7 @@ from raftbook.vocabulary.fields import (
     KeyAccounts,
     KeyId,
     KeyName,
+    Nested,
     NodeId,
     Note,
     Offsets,
@@ -65,8 +66,11 @@ from raftbook.vocabulary.fields import (
     Word,
     fields_of,
 )
+from raftbook.vocabulary.records import MONEY_AMOUNT, HoldRecord, Leg
 from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
+    LEDGER_LEVEL,
+    MOST_LEGS,
     NEWEST_LEVEL,
     SIGNING_LEVEL,
     AccountStatus,
@@ -366,17 +370,16 @@ class AddAsset(NamedTuple):
     not_after: Time | None = None
 
 
-_AMOUNT: Final = Amount("The amount of the asset.", "100.00")
-
-
 class Deposit(NamedTuple):
     """Money that comes from outside of the exchange. A repeated command with the same `reference` counts once."""
 
     account: Account
     asset: Asset
-    amount: Annotated[Number, _AMOUNT]
+    amount: Annotated[Number, MONEY_AMOUNT]
     reference: Reference
     not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
 
 
 class Withdraw(NamedTuple):
@@ -384,9 +387,11 @@ class Withdraw(NamedTuple):
 
     account: Account
     asset: Asset
-    amount: Annotated[Number, _AMOUNT]
+    amount: Annotated[Number, MONEY_AMOUNT]
     reference: Reference
     not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
 
 
 class Transfer(NamedTuple):
@@ -394,9 +399,86 @@ class Transfer(NamedTuple):
 
     account: Account
     asset: Asset
-    amount: Annotated[Number, _AMOUNT]
+    amount: Annotated[Number, MONEY_AMOUNT]
     reference: Reference
     to_account: Account
+    not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
+
+
+class TransferList(NamedTuple):
+    """Runs deposits, withdrawals and transfers in their order, all or none. Each of these legs sees those before it.
+
+    The list has one `reference`, which belongs to `account`. A repeated command with that reference counts once.
+    """
+
+    account: Account
+    reference: Reference
+    legs: Annotated[tuple[Leg, ...], Nested(Leg, "deposits, withdrawals and transfers", MOST_LEGS)]
+    not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
+
+
+KnownHold = Annotated[HoldRecord, Nested(HoldRecord, "a hold")]
+
+
+class Hold(NamedTuple):
+    """Sets money aside until it is captured or released. A repeated command with the same `reference` counts once.
+
+    A capture pays it to `to_account`, or withdraws it if there is none. The venue releases it at `expire_time`.
+    """
+
+    account: Account
+    asset: Asset
+    amount: Annotated[Number, MONEY_AMOUNT]
+    reference: Reference
+    to_account: Account | None = None
+    expire_time: Time | None = None
+    not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
+    hold: KnownHold | None = None
+
+
+class Capture(NamedTuple):
+    """Makes the payment that a hold has announced. A smaller `amount` frees the rest."""
+
+    account: Account
+    reference: Reference
+    amount: Annotated[Number, Amount("The amount to pay. Default: all that is held.", "100.00")] | None = None
+    not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
+    hold: KnownHold | None = None
+
+
+class Release(NamedTuple):
+    """Ends a hold, and frees its money."""
+
+    account: Account
+    reference: Reference
+    not_after: Time | None = None
+    searched_index: Index | None = None
+    found_terms: Index | None = None
+    hold: KnownHold | None = None
+
+
+MoneyCommand = Deposit | Withdraw | Transfer | TransferList | Hold | Capture | Release
+"""The commands that name a reference of their account.
+
+A node may add what its history knows of it: `found_terms` is the digest of its terms, and `hold` is its ended hold.
+That search has covered the log up to `searched_index`.
+"""
+
+
+class WaiveReferences(NamedTuple):
+    """Lets payments go on, though the histories have lost some references of the last 30 days.
+
+    A repeat of such a payment then pays again.
+    """
+
     not_after: Time | None = None
 
 
@@ -691,6 +773,11 @@ Command = (
     | CorrectPayment
     | EditQuestion
     | RefundQuestion
+    | TransferList
+    | Hold
+    | Capture
+    | Release
+    | WaiveReferences
     | Malformed
 )
 
@@ -731,7 +818,7 @@ class Row(NamedTuple):
     level: int
     """The first feature level that has the command."""
     role: Role
-    """The role that a key needs to submit the command. A `trade` command acts for its `account`."""
+    """The role that a key needs to submit the command. Below `admin`, a command acts for its `account`."""
     may_repeat: bool
     """Whether a client may resend the command while its first attempt could still be executed."""
     route: Route
@@ -761,9 +848,9 @@ TABLE: Final = (
     Row(13, "promote_node", PromoteNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
     Row(14, "remove_node", RemoveNode, 2, Role.ADMIN, False, Route.CLUSTER, EventKind.NODE_REJECTED),
     Row(15, "add_asset", AddAsset, 3, Role.ADMIN, True, Route.CLUSTER, EventKind.ASSET_REJECTED),
-    Row(16, "deposit", Deposit, 3, Role.ADMIN, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
-    Row(17, "withdraw", Withdraw, 3, Role.ADMIN, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
-    Row(18, "transfer", Transfer, 3, Role.ADMIN, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
+    Row(16, "deposit", Deposit, 3, Role.MONEY, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
+    Row(17, "withdraw", Withdraw, 3, Role.MONEY, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
+    Row(18, "transfer", Transfer, 3, Role.MONEY, True, Route.CLUSTER, _OF_TRANSFER, _MONEY),
     Row(19, "set_fees", SetFees, 3, Role.ADMIN, False, Route.SYMBOL, EventKind.FEES_REJECTED),
     Row(20, "set_credit", SetCredit, 3, Role.ADMIN, False, Route.CLUSTER, EventKind.ACCOUNT_REJECTED),
     Row(21, "set_account_status", SetAccountStatus, 3, Role.ADMIN, False, Route.ALL, EventKind.ACCOUNT_REJECTED),
@@ -783,6 +870,11 @@ TABLE: Final = (
     Row(35, "correct_payment", CorrectPayment, 7, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT, _ONCE),
     Row(36, "edit_question", EditQuestion, 7, Role.ADMIN, False, Route.CLUSTER, EventKind.INSTRUMENT_REJECTED),
     Row(37, "refund_question", RefundQuestion, 8, Role.ADMIN, False, Route.CLUSTER, _OF_ADJUSTMENT, _ONCE),
+    Row(38, "transfer_list", TransferList, 9, Role.MONEY, True, Route.CLUSTER, _OF_TRANSFER, Trait.LATE_REPEATS),
+    Row(39, "hold", Hold, 9, Role.MONEY, True, Route.CLUSTER, EventKind.HOLD_REJECTED, _MONEY),
+    Row(40, "capture", Capture, 9, Role.MONEY, True, Route.CLUSTER, EventKind.HOLD_REJECTED, Trait.LATE_REPEATS),
+    Row(41, "release", Release, 9, Role.MONEY, True, Route.CLUSTER, EventKind.HOLD_REJECTED, _MONEY),
+    Row(42, "waive_references", WaiveReferences, 9, Role.ADMIN, False, Route.CLUSTER, EventKind.COMMAND_REJECTED),
 )
 assert [row.number for row in TABLE] == list(range(1, len(TABLE) + 1)), "a new command gets the next number"
 assert {*get_args(Command)} == {Malformed, *(row.kind for row in TABLE)}, "Command names the class of every row"
@@ -793,6 +885,7 @@ COMMANDS: Final = {row.op: row.kind for row in TABLE}
 REFUSALS: Final = {row.kind: row.refusal for row in TABLE}
 FIRST_LEVELS: Final = {row.kind: row.level for row in TABLE if row.level > 1}
 OF_TRADERS: Final[tuple[type[Any], ...]] = tuple(row.kind for row in TABLE if row.role is Role.TRADE)
+OF_MONEY: Final[tuple[type[Any], ...]] = get_args(MoneyCommand)
 OF_NEW_ORDERS: Final = (NewOrder, NewList, ReplaceOrder)
 """The commands that a node refuses while it has no room for more trades."""
 
@@ -809,6 +902,7 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     CorrectQuestion: {5: 1, 7: 7},
     PayDividend: {6: 1, 7: 7},
     AddNode: {6: 1, 7: SIGNING_LEVEL},
+    **{kind: {kind._fields.index("searched_index"): 1, len(kind._fields): LEDGER_LEVEL} for kind in OF_MONEY},
 }
 """The field counts that each command's encoding may have, each with the first feature level that allows it.
 
@@ -819,6 +913,7 @@ In the shortest form, `not_after` is the last field.
 OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
     AddNode: ("signing_key",),
     CorrectTrade: tuple(name for name in CorrectTrade._fields[4:] if name != "allow_debt"),
+    **{kind: kind._fields[kind._fields.index("searched_index") :] for kind in OF_MONEY},
 }
 """Only a node sets these fields, so no interface may take them from a client."""
 

@@ -17,7 +17,7 @@ from typing import Annotated, Final, NamedTuple
 
 from msgspec import Struct
 
-from raftbook.vocabulary.commands import Command, with_tail
+from raftbook.vocabulary.commands import Command, KnownHold, with_tail
 from raftbook.vocabulary.fields import (
     Account,
     Added,
@@ -306,7 +306,8 @@ class AssetEvent(Struct, frozen=True, array_like=True, gc=False):
 class TransferEvent(Struct, frozen=True, array_like=True, gc=False):
     """Money came to the account, left it, or went `to_account`: `op` says which.
 
-    With `duplicate`, the event answers a repeated command, and nothing changed.
+    With `duplicate`, the event answers a repeated command, and nothing changed. In a list, it is number `leg` of
+    `leg_count`, and the `reference` belongs to `list_account`. With `captured`, it pays the hold with this reference.
     """
 
     kind: EventKind
@@ -319,6 +320,31 @@ class TransferEvent(Struct, frozen=True, array_like=True, gc=False):
     reference: Reference
     to_account: Account | None = None
     duplicate: bool = False
+    list_account: Annotated[Account, Added(9)] | None = None
+    leg: Annotated[Count, Added(9)] | None = None
+    leg_count: Annotated[Count, Added(9)] | None = None
+    captured: Annotated[bool, Added(9)] | None = None
+
+
+class HoldEvent(Struct, frozen=True, array_like=True, gc=False):
+    """A hold was opened, or has ended: its `status` says which.
+
+    With `duplicate`, the event answers a repeated command, and nothing changed.
+    """
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    hold: KnownHold
+    duplicate: bool = False
+
+
+class WaiverEvent(Struct, frozen=True, array_like=True, gc=False):
+    """An operator has accepted that the histories lack some references from before this entry."""
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
 
 
 class FeesEvent(Struct, frozen=True, array_like=True, gc=False):
@@ -592,6 +618,8 @@ Event = (
     | MovementEvent
     | TradeBroken
     | QuestionEvent
+    | HoldEvent
+    | WaiverEvent
 )
 
 
@@ -652,6 +680,9 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     MovementEvent,  # money_moved
     TradeBroken,
     QuestionEvent,  # question_edited
+    HoldEvent,  # hold_changed
+    Rejection,  # hold_rejected
+    WaiverEvent,  # references_waived
 )
 """The class of each event, indexed by the number of its kind."""
 

@@ -143,6 +143,14 @@ class Orders(NamedTuple):
     """The new orders of a list. Each has the symbol and the account of the list, and no `not_after`."""
 
 
+class Nested(NamedTuple):
+    """A record that declares its fields as a command does. With `most`, it is an array of 1 to `most` records."""
+
+    record: Any
+    noun: str
+    most: int = 0
+
+
 class Encoded(NamedTuple):
     """A nested command, encoded as in the log."""
 
@@ -172,7 +180,7 @@ class Items(NamedTuple):
         return items
 
 
-Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Encoded | Items
+Kind: TypeAlias = Text | Whole | Amount | Word | Flag | Accounts | Orders | Nested | Encoded | Items
 
 
 class Added(NamedTuple):
@@ -442,6 +450,8 @@ def expected(kind: Kind) -> str:
         return "true or false"
     if isinstance(kind, Items):
         return f"an array of 1 to {kind.most} {kind.noun}, such as [{kind.example}]"
+    if isinstance(kind, Nested):
+        return f"an array of 1 to {kind.most} {kind.noun}" if kind.most else kind.noun
     if isinstance(kind, Orders):
         return f"an array of 2 or {MOST_LIST_ORDERS} orders"
     return f'an array of at most {MOST_ACCOUNTS_OF_KEY} accounts, or ["{ALL_ACCOUNTS}"] for all'

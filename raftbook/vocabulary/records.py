@@ -8,6 +8,7 @@ from raftbook.vocabulary.fields import (
     Account,
     Added,
     Address,
+    Amount,
     Answer,
     Answers,
     AnswerTexts,
@@ -49,12 +50,14 @@ from raftbook.vocabulary.types import (
     AccountStatus,
     AdjustmentType,
     FeeAsset,
+    HoldStatus,
     Number,
     Role,
     SelfTradePrevention,
     SelfTrades,
     SessionType,
     TradingStatus,
+    TransferType,
 )
 
 
@@ -223,6 +226,37 @@ class NodeRecord(NamedTuple):
         return tuple(stored(self))
 
 
+MONEY_AMOUNT: Final = Amount("The amount of the asset.", "100.00")
+
+
+class Leg(NamedTuple):
+    """One deposit, withdrawal or transfer of a list. Only a transfer has a `to_account`."""
+
+    op: TransferType
+    account: Account
+    asset: Asset
+    amount: Annotated[Number, MONEY_AMOUNT]
+    to_account: Account | None = None
+
+
+class HoldRecord(NamedTuple):
+    """Money of `account` that is set aside. A capture pays it to `to_account`, or withdraws it if there is none.
+
+    A hold that has ended has `ended_at`. If it was captured, it has the `captured_amount`, and the rest is free again.
+    """
+
+    account: Account
+    reference: Reference
+    asset: Asset
+    amount: Annotated[Number, MONEY_AMOUNT]
+    status: HoldStatus
+    created_at: Time
+    to_account: Account | None = None
+    expire_time: Time | None = None
+    captured_amount: Annotated[Number, MONEY_AMOUNT] | None = None
+    ended_at: Time | None = None
+
+
 class AssetRecord(NamedTuple):
     """An asset, such as a currency or a share. All its amounts are integers in units of 10**-`decimals`."""
 
@@ -355,4 +389,6 @@ RECORDS: Final = (
     Schedule,
     PositionRecord,
     AdjustmentRecord,
+    HoldRecord,
+    Leg,
 )

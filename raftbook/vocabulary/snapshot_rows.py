@@ -49,6 +49,7 @@ from raftbook.vocabulary.records import (
     AdjustmentRecord,
     AssetRecord,
     Halt,
+    HoldRecord,
     Instrument,
     KeyRecord,
     NodeRecord,
@@ -59,6 +60,7 @@ from raftbook.vocabulary.records import (
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
+    LEDGER_LEVEL,
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
@@ -380,7 +382,7 @@ decode_archived: Final = msgpack.Decoder(ArchivedRow).decode
 
 
 class BalanceRow(NamedTuple):
-    """An account's balance, in units of the asset. The held amount is not stored: it follows from the orders."""
+    """An account's balance, in units. The held amount is not stored: it follows from orders and holds."""
 
     account: _Account
     asset: _Asset
@@ -398,24 +400,44 @@ class OwnFeesRow(NamedTuple):
 
 
 class AnsweredTransfer(NamedTuple):
-    """A deposit, withdrawal or transfer that was answered at log time `time` (ns). If it was refused, it has a reason.
+    """A reference that was answered at log time `time` (ns). If its command was refused, it has a reason.
 
-    A repeated command is a duplicate if all fields up to and including `to_account` are equal. So the amount is stored
-    without trailing decimal zeros.
+    A deposit, withdrawal or transfer has its terms in the fields up to `to_account`, with the amount in lowest terms.
+    A list or a hold has only their digest, `terms`. A hold gets its row when it ends.
     """
 
     account: _Account
     reference: _Reference
-    op: TransferType
-    asset: _Asset
-    amount: _DecimalNumber
+    op: TransferType | None
+    asset: _Asset | None
+    amount: _DecimalNumber | None
     to_account: _Account | None
     time: Natural
     reason: Reason | None = None
     detail: str | None = None
+    log_index: Annotated[Natural, Added(9)] | None = None
+    terms: Annotated[Natural, Added(9)] | None = None
+    hold: Annotated[HoldRecord, Added(9)] | None = None
 
     def is_copy_of(self, other: AnsweredTransfer) -> bool:
-        return self[:6] == other[:6]
+        return self[:6] == other[:6] and self.terms == other.terms
+
+
+class LedgerRow(NamedTuple):
+    """What level 9 adds to the money.
+
+    References from before that level count as made at `raised_index`. `forgotten` has the log index and the time of
+    the newest reference that was forgotten. `waived_index` is that of the last `waive_references`. `used_assets` have
+    had a transfer or a hold. `refusals` has each refused AnsweredTransfer, oldest first. `holds` has each open
+    HoldRecord, sorted by account, and then oldest first.
+    """
+
+    raised_index: Natural
+    forgotten: tuple[Natural, Natural]
+    waived_index: Natural
+    used_assets: list[_Asset]
+    refusals: Any
+    holds: Any
 
 
 class MoneyRow(_Row):
@@ -431,10 +453,11 @@ class MoneyRow(_Row):
     """
 
     assets: list[AssetRow]
-    balances: list[Any]
+    balances: Any
     own_fees: list[OwnFeesRow]
     accounts: list[AccountRow]
-    transfers: list[Any]
+    transfers: Any
+    ledger: Annotated[LedgerRow, Added(9)] | None = None
 
 
 class SessionRow(_Row):
@@ -538,6 +561,15 @@ def read_row[T](kind: type[T], data: object, level: int) -> T:
     if (fault := fault_of_stored(row, data, level)) is not None:
         raise ValueError(f"snapshot: {fault}")
     return row
+
+
+_HoldRow: Final = _tuple_row(HoldRecord, amount=tuple[Positive, _Decimals])
+
+
+def read_hold(data: object) -> HoldRecord:
+    """Reads a hold, and checks its fields. Raises ValueError."""
+    read_row(_HoldRow, data, LEDGER_LEVEL)
+    return convert(data, HoldRecord)
 
 
 def write_row(kind: type, values: list[PlainValue], level: int) -> list[PlainValue]:

@@ -106,6 +106,9 @@ STOPS_LEVEL: Final = 9
 RETRIES_LEVEL: Final = 9
 """From this feature level on, a replace can have an id, and each account's latest closed orders outlast the queue."""
 
+LEDGER_LEVEL: Final = 9
+"""From this feature level on, the exchange has holds and lists of transfers, and histories keep its old references."""
+
 STAMPS_LEVEL: Final = 8
 """From this feature level on, a command can have a stamp."""
 
@@ -214,6 +217,7 @@ SESSIONS_KEPT_NS: Final = 7 * 24 * 60 * 60 * 1_000_000_000
 """A session is forgotten after this time without a connection and without live orders."""
 
 MOST_LIST_ORDERS: Final = 3
+MOST_LEGS: Final = 100
 
 PERCENT_DECIMALS: Final = 2
 """Decimals of a percentage: `price_band` and `market_protection` are integers in hundredths of a percent."""
@@ -469,7 +473,7 @@ class Weekday(_LabelledEnum):
 class AccountStatus(_LabelledEnum):
     ACTIVE = codes.ACTIVE
     BLOCKED = codes.BLOCKED
-    """The account may not enter or replace orders."""
+    """The account may not enter or replace orders. From level 9 on, no money leaves it either."""
 
 
 class TransferType(_LabelledEnum):
@@ -478,6 +482,13 @@ class TransferType(_LabelledEnum):
     DEPOSIT = codes.DEPOSIT
     WITHDRAW = codes.WITHDRAW
     TRANSFER = codes.TRANSFER
+
+
+class HoldStatus(_LabelledEnum):
+    OPEN = 1
+    CAPTURED = 2
+    RELEASED = 3
+    EXPIRED = 4
 
 
 class AdjustmentType(_LabelledEnum):
@@ -503,14 +514,22 @@ class Cause(_LabelledEnum):
 
 
 class Role(_LabelledEnum):
-    """What an API key allows. Each role includes those before it."""
+    """What an API key allows. Each role includes those above it. The numbers are stored, and are no ranks."""
 
     READ = 1
     """Market data, the cluster, and the orders of the key's accounts."""
     TRADE = 2
     """Commands for the key's accounts."""
+    MONEY = 4
+    """Payments from the key's accounts. Deposits too, if the key is for all accounts."""
     ADMIN = 3
     """Everything: instruments, trading statuses, keys, all accounts."""
+
+    def includes(self, other: Role) -> bool:
+        return _RANKS[self] >= _RANKS[other]
+
+
+_RANKS: Final = {role: rank for rank, role in enumerate(Role)}
 
 
 class SessionType(_LabelledEnum):
@@ -592,6 +611,9 @@ class EventKind(_LabelledEnum):
     MONEY_MOVED = codes.MONEY_MOVED
     TRADE_BROKEN = codes.TRADE_BROKEN
     QUESTION_EDITED = codes.QUESTION_EDITED
+    HOLD_CHANGED = codes.HOLD_CHANGED
+    HOLD_REJECTED = codes.HOLD_REJECTED
+    REFERENCES_WAIVED = codes.REFERENCES_WAIVED
 
 
 class Reason(StrEnum):
@@ -657,6 +679,9 @@ class Reason(StrEnum):
     NOT_SETTLED = "not_settled"
     TOO_LATE_TO_CORRECT = "too_late_to_correct"
     TOO_MANY_ADJUSTMENTS = "too_many_adjustments"
+    UNKNOWN_HOLD = "unknown_hold"
+    HOLD_ENDED = "hold_ended"
+    TOO_MANY_HOLDS = "too_many_holds"
     # Refusals of the commands of sessions. Only nodes get them.
     UNKNOWN_SESSION = "unknown_session"
     STALE_CONNECTION = "stale_connection"

@@ -17,6 +17,7 @@ from raftbook.engine import (
     Execution,
     FeesEvent,
     FillCorrection,
+    HoldEvent,
     Instrument,
     InstrumentEvent,
     KeyEvent,
@@ -170,6 +171,14 @@ def _words_of_money(event: Event) -> list[str]:
             words += ["duplicate"] if event.duplicate else []
             words.append(f"{event.op.label} {event.reference}: {event.account} {_amount(event.amount)} {event.asset}")
             words += [f"to {event.to_account}"] if event.to_account else []
+            words += [f"(leg {event.leg} of {event.leg_count} of {event.list_account})"] if event.leg else []
+            words += ["(captured)"] if event.captured else []
+        case HoldEvent(hold=hold):
+            words += ["duplicate"] if event.duplicate else []
+            words.append(f"{hold.reference}: {hold.account} {_amount(hold.amount)} {hold.asset}")
+            words += [f"to {hold.to_account}"] if hold.to_account else []
+            words.append(hold.status.label)
+            words += [_amount(hold.captured_amount)] if hold.captured_amount else []
         case FeesEvent():
             fees = (_decimal_text(fee, FEE_DECIMALS) for fee in (event.maker_fee, event.taker_fee))
             words.append("maker {}, taker {}".format(*fees))

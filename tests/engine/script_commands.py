@@ -17,6 +17,7 @@ from raftbook.engine import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    Capture,
     ClearBook,
     Command,
     CorrectPayment,
@@ -27,6 +28,8 @@ from raftbook.engine import (
     Deposit,
     EditQuestion,
     FeeAsset,
+    Hold,
+    Leg,
     ListType,
     Malformed,
     NewList,
@@ -37,6 +40,7 @@ from raftbook.engine import (
     PromoteNode,
     RaiseLevel,
     RefundQuestion,
+    Release,
     RemoveNode,
     ReplaceOrder,
     RevokeKey,
@@ -55,6 +59,7 @@ from raftbook.engine import (
     TimeInForce,
     TradingStatus,
     Transfer,
+    TransferList,
     Uncross,
     Withdraw,
 )
@@ -63,7 +68,8 @@ from raftbook.formats.json.typed.iso_times import parse_time as parse_iso_time
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import COMMANDS, TAIL
 from raftbook.vocabulary.fields import Accounts, Amount, Field, Flag, Items, Whole, Word, fields_of
-from raftbook.vocabulary.types import DAY_NS
+from raftbook.vocabulary.references import terms_of_transfer
+from raftbook.vocabulary.types import DAY_NS, TransferType
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -80,6 +86,8 @@ def parse_command(line: str) -> Command:
     words = shlex.split(line) if '"' in line else line.split()
     if words[0] == "malformed":
         return Malformed(" ".join(words[1:]))
+    if words[1:2] == ["pays"]:
+        return _transfer_list(*line.removesuffix("]").split("["))
     if "[" in line:
         return _new_list(*line.removesuffix("]").split("["))
     if words[0] == "schedule":
@@ -88,9 +96,24 @@ def parse_command(line: str) -> Command:
     plain = [word for word in words if "=" not in word]
     is_by_fields = len(plain) == 1 and plain[0] in COMMANDS
     command = _by_fields(COMMANDS[plain[0]], named) if is_by_fields else _command(plain, named)
+    if "searched" in named:
+        command = command._replace(searched_index=int(named.pop("searched")))
+    if "found" in named:
+        found = named.pop("found")
+        own = terms_of_transfer(TransferType.DEPOSIT, command.asset, command.amount, None)
+        command = command._replace(found_terms=own if found == "same" else int(found))
     if named:
         raise ValueError(f"no such terms here: {', '.join(named)}, in: {line}")
     return command
+
+
+def _transfer_list(head: str, legs: str) -> TransferList:
+    account, _, *terms = head.split()
+    whole = parse_command(" ".join([account, "releases", *terms]))
+    parts = [parse_command(f"{leg} ref=leg") for leg in legs.split(",")]
+    ops = [TransferType[type(part).__name__.upper()] for part in parts]
+    found = [Leg(op, *part[:3], getattr(part, "to_account", None)) for op, part in zip(ops, parts, strict=True)]
+    return TransferList(account, whole.reference, tuple(found), whole.not_after)
 
 
 def _by_fields(kind: type[Command], named: dict[str, str]) -> Command:
@@ -195,11 +218,8 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
             return RemoveNode(node_id, not_after)
         case ["asset", asset]:
             return AddAsset(asset, int(named.pop("decimals")), not_after)
-        case [account, ("deposits" | "withdraws") as what, amount, asset]:
-            kind = Deposit if what == "deposits" else Withdraw
-            return kind(account, asset, _number(amount), named.pop("ref"), not_after)
-        case [account, "transfers", amount, asset, "to", to_account]:
-            return Transfer(account, asset, _number(amount), named.pop("ref"), to_account, not_after)
+        case [_, "deposits" | "withdraws" | "transfers" | "holds" | "captures" | "releases", *_]:
+            return _payment(plain, named.pop("ref"), named)._replace(not_after=not_after)
         case ["fees", symbol, *accounts]:
             [account] = accounts or [None]
             maker_fee, taker_fee = _optional(named, "maker", _number), _optional(named, "taker", _number)
@@ -236,6 +256,23 @@ def _command(plain: list[str], named: dict[str, str]) -> Command:
             return order._replace(spend=spend)
         case [account, ("buy" | "sell") as side, quantity, symbol, *terms]:
             return _new_order(account, SIDES[side], quantity, symbol, terms, named, not_after)
+    raise ValueError(f"no command: {' '.join(plain)}")
+
+
+def _payment(plain: list[str], reference: str, named: dict[str, str]) -> Command:
+    match plain:
+        case [account, ("deposits" | "withdraws") as what, amount, asset]:
+            return (Deposit if what == "deposits" else Withdraw)(account, asset, _number(amount), reference)
+        case [account, "transfers", amount, asset, "to", to_account]:
+            return Transfer(account, asset, _number(amount), reference, to_account)
+        case [account, "holds", amount, asset, *payee] if payee[:-1] in ([], ["to"]):
+            terms = payee[-1] if payee else None, _optional(named, "expire", parse_time)
+            return Hold(account, asset, _number(amount), reference, *terms)
+        case [account, "captures", *amounts]:
+            [amount] = [*map(_number, amounts)] or [None]
+            return Capture(account, reference, amount)
+        case [account, "releases"]:
+            return Release(account, reference)
     raise ValueError(f"no command: {' '.join(plain)}")
 
 

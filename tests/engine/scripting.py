@@ -20,6 +20,9 @@
     asset USD decimals=2                                an instrument may have base=ACME quote=USD [maker=…] [taker=…]
     alice deposits 100 USD ref=w1                       [fee_account=…]; also `withdraws`
     alice transfers 5 USD to bob ref=t1
+    alice deposits 1 USD ref=w2 searched=7 [found=9]    with a node's search; `found=same` is the digest of a deposit
+    alice holds 5 USD [to bob] ref=h1 [expire=90]       then `alice captures [3] ref=h1`, or `alice releases ref=h1`
+    alice pays ref=l1 [alice withdraws 5 USD, …]        a list of transfers
     alice buy ACME spend=350 id=a5                      a market order for an amount; a sell has proceeds=350
     alice sell 5 ACME trailing_percent=5 id=a6          a field of the tail has its own name
     alice oto ACME id=b1 [buy 5 @ 100, sell @ 110]      a list; orders without an id are b1-1 and b1-2
@@ -51,6 +54,7 @@
     fill_book 34 alice sell 1 ACME @ 1                  so many such orders; no answer
     fill_nodes                                          adds nodes until there are as many as there may be; no answer
     fill_transfers 47                                   so many deposits of 1 USD, to as many accounts; no answer
+    fill_refusals 49 alice                              so many refused withdrawals; no answer
     fill_dividends 49                                   so many dividends on USD; no answer
     fill_sessions alice                                 as many sessions as an account may have; no answer
     tick
@@ -167,6 +171,10 @@ class Session:
                 accounts = range(self.submitted, self.submitted + int(count))
                 self.apply([parse_command(f"filler-{number} deposits 1 USD ref=f") for number in accounts])
                 return []
+            case ["fill_refusals", count, account]:
+                line = f"{account} withdraws 999 USD searched={self.exchange.log_index}"
+                self.apply([parse_command(f"{line} ref=filler-{number}") for number in range(int(count))])
+                return []
             case ["fill_dividends", count]:
                 self.apply([parse_command(f"dividend USD 1 USD from bank ref={one}") for one in range(int(count))])
                 return []
@@ -233,6 +241,7 @@ class Session:
             order.expire_time for order in orders if order.status in LIVE_STATUSES and order.expire_time is not None
         ]
         expiries += [account.cancel_at for account in self.exchange.accounts.values() if account.cancel_at is not None]
+        expiries += [hold.expire_time for hold in self.exchange.holds() if hold.expire_time is not None]
         idle = [session.idle_since for session in self.exchange.sessions.records()]
         expiries += [since + 7 * DAY_NS for since in idle if since is not None]
         expiries += [step.time for step in self.exchange.timetable.steps.values()]

@@ -155,6 +155,7 @@ class SideBySide:
         _assert_equal("old invitations", [*exchange.old_invitations.items()], naive.nodes.old_invitations)
         _assert_equal("assets", [tuple(asset) for asset in exchange.assets.values()], [*naive.money.assets.items()])
         _assert_equal("balances", exchange.balances(), naive.money.told_balances())
+        _assert_equal("holds", sorted(exchange.holds()), sorted(naive.money.holds))
         positions = [
             contract.told_position(account, books[symbol].last_price)
             for symbol, contract in naive.money.contracts.items()

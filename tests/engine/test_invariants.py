@@ -15,6 +15,8 @@ from raftbook.engine import (
     Entry,
     Exchange,
     FeeAsset,
+    HoldRecord,
+    HoldStatus,
     Number,
     OrderStatus,
     OrderType,
@@ -40,6 +42,7 @@ from tests.engine.exchanges import (
     venue_exchange,
 )
 
+LEDGER = "exchange.feature_level = 9; f = exchange.funds"
 SOURCES = [Path(invariants.__file__).with_name(name) for name in ("invariants.py", "money_invariants.py")]
 
 
@@ -353,6 +356,16 @@ class TestInvariantCheck:
                 "exchange.feature_level = 4; f = exchange.funds; f.remember(f.queue[0]._replace(account='x', time=-1))",
                 "transfers are in the order of log time",
             ),
+            (f"{LEDGER}; f.refusals.add(f.queue[0])", "a refused reference is not in use"),
+            (f"{LEDGER}; f.add_hold(alice, hold._replace(expire_time=0))", "a hold ends when its time has come"),
+            (
+                f"{LEDGER}; f.add_hold(alice, hold._replace(reference=[*f.transfers['alice']][0]))",
+                "an open hold has its reference alone",
+            ),
+            (
+                f"{LEDGER}; f.remember(f.queue[-1]._replace(account='x', reason='expired'))",
+                "refusals have their own table from level 9 on",
+            ),
             (
                 "exchange.feature_level = 4; exchange.old_invitations['a'] = 0; exchange.nodes['n'] = invited",
                 "no known node has an old invitation",
@@ -371,6 +384,7 @@ class TestInvariantCheck:
         exchange = backed_exchange()
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
+        names["hold"] = HoldRecord("alice", "h", "USD", Number(0, 0), HoldStatus.OPEN, 0)
         names["invited"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, invitation="a")
         names["signer"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, signing_key="A" * 43)
         names["twin"] = NodeRecord("m", "m:1", "m:2", is_voter=False, added_at=1, signing_key="A" * 43)

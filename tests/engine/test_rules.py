@@ -15,6 +15,7 @@ from raftbook.engine import (
     CancelAfter,
     CancelAll,
     CancelOrder,
+    Capture,
     ClearBook,
     Command,
     CorrectPayment,
@@ -24,6 +25,8 @@ from raftbook.engine import (
     Deposit,
     EditQuestion,
     Entry,
+    Hold,
+    Leg,
     ListType,
     Malformed,
     NewList,
@@ -34,6 +37,7 @@ from raftbook.engine import (
     Reason,
     RefundQuestion,
     Rejection,
+    Release,
     RemoveNode,
     ReplaceOrder,
     RevokeKey,
@@ -52,7 +56,10 @@ from raftbook.engine import (
     Tick,
     TradingStatus,
     Transfer,
+    TransferList,
+    TransferType,
     Uncross,
+    WaiveReferences,
     Withdraw,
 )
 from tests.engine.exchanges import ACME, ONE, exchange_with, limit, new_key
@@ -93,6 +100,11 @@ COMMANDS = (
     Deposit("alice", "USD", ONE, "d2"),
     Withdraw("alice", "USD", ONE, "w1"),
     Transfer("alice", "USD", ONE, "t1", "bob"),
+    TransferList("alice", "l1", (Leg(TransferType.DEPOSIT, "alice", "USD", ONE),)),
+    Hold("alice", "USD", ONE, "h2"),
+    Capture("alice", "h1"),
+    Release("alice", "h1"),
+    WaiveReferences(),
     SetFees("PAID", ONE),
     SetCredit("alice", "USD", ONE),
     SetAccountStatus("alice", AccountStatus.BLOCKED),
@@ -140,6 +152,10 @@ REFUSED = (
     (AddQuestion("RACE", "Who?", ("ANN", "BEN"), "USD"), Reason.INSTRUMENT_EXISTS),
     (EditQuestion("CUP", "Who else?"), Reason.ALREADY_SETTLED),
     (RefundQuestion("CUP"), Reason.ALREADY_SETTLED),
+    (TransferList("alice", "l1", (Leg(TransferType.WITHDRAW, "bob", "USD", ONE),)), Reason.INSUFFICIENT_FUNDS),
+    (Hold("bob", "USD", ONE, "h1"), Reason.INSUFFICIENT_FUNDS),
+    (Capture("bob", "h1"), Reason.UNKNOWN_HOLD),
+    (Release("bob", "h1"), Reason.UNKNOWN_HOLD),
     (SettleQuestion("RACE", "EVE"), Reason.INVALID_QUESTION),
     (TAKEN_BACK._replace(trade_id=2), Reason.UNKNOWN_TRADE),
     (CorrectSettlement("RAIN", ONE, "why"), Reason.NOT_SETTLED),
@@ -159,12 +175,13 @@ def exchange_now():
         SetStatus("SHUT", TradingStatus.CLOSED),
         new_key("oldkey01"),
         new_key("admin001", Role.ADMIN, "*"),
-        RaiseLevel(8),
+        RaiseLevel(9),
         AddNode("n1", "n1:1", "n1:2", is_voter=True),
         AddNode("n2", "n2:1", "n2:2"),
         AddAsset("USD", 2),
         AddAsset("SHARE", 0),
         Deposit("alice", "USD", Number(5, 0), "d1"),
+        Hold("alice", "USD", ONE, "h1"),
         ACME._replace(symbol="PAID", base_asset="SHARE", quote_asset="USD"),
         ACME._replace(symbol="RAIN", quote_asset="USD", floor_price=Number(0, 0), cap_price=ONE),
         SetStatus("RAIN", TradingStatus.ENDED),
@@ -194,7 +211,7 @@ def kind_of(command):
 def test_the_examples_in_this_file_cover_every_command_type():
     assert {type(command) for command in COMMANDS} == set(get_args(Command)) - {Malformed}
     assert {type(command) for command, _ in REFUSED} == set(get_args(Command)) - {
-        *(Tick, RaiseLevel, SetAccountLimits, SetAccountStatus, CancelAfter)
+        *(Tick, RaiseLevel, SetAccountLimits, SetAccountStatus, CancelAfter, WaiveReferences)
     }
 
 
@@ -204,7 +221,8 @@ def test_every_command_is_valid_until_its_deadline_and_expires_a_nanosecond_late
     [execution] = answer(exchange_now(), late)
     [event] = execution.events
     assert isinstance(event, Rejection)
-    assert (event.reason, event.command) == (Reason.SUBMISSION_EXPIRED, late)
+    shown = late._replace(hold=event.command.hold) if isinstance(late, Capture | Release) else late
+    assert (event.reason, event.command) == (Reason.SUBMISSION_EXPIRED, shown)
 
     [execution] = answer(exchange_now(), command._replace(not_after=NOW))
     assert execution.events[0].reason is Reason.NOT_IN_AUCTION if kind_of(command) == "Uncross" else execution.accepted

@@ -178,6 +178,7 @@ def test_the_scripts_cover_time_driven_events():
         "order_activated",
         "indicative_changed",
         "account_changed",
+        "hold_changed",
         "session_forgotten",
         "status_changed",
         "trade",

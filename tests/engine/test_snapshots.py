@@ -246,7 +246,7 @@ class TestSnapshot:
             ("keys[1][3] = []", "accounts go with its role"),
             ("keys[2][3] = ['*', 'alice']", "for all accounts, or for those"),
             ("keys[2][3] = [f'account-{number}' for number in range(9)]", "Expected `array` of length <= 8"),
-            ("keys[0][2] = 4", "api_keys: Invalid enum value 4"),
+            ("keys[0][2] = 5", "api_keys: Invalid enum value 5"),
             ("snapshot[:] = [3, *snapshot[1:10], [10_000, []]]", "without API keys it has version 2"),
             ("snapshot[10][0] = 3", "a bounded number of keys"),
             ("snapshot[:] = [2, *snapshot[1:11]]", "every version but 2 has API keys"),
@@ -290,7 +290,7 @@ class TestSnapshot:
         assert any(order.quantity < 5 for order in orders if order.client_order_id == "gtd"), "it was decremented"
         assert all(exchange.indication("CALL"))
         assert exchange.next_expiry is not None
-        assert {key.role for key in exchange.api_keys.records.values()} == set(Role)
+        assert {key.role for key in exchange.api_keys.records.values()} == set(Role) - {Role.MONEY}
         assert any(key.revoked_at is not None for key in exchange.api_keys.records.values())
         assert {(node.is_voter, node.removed_at is None) for node in exchange.nodes.values()} == {
             *((True, True), (False, True), (False, False))

@@ -6,7 +6,18 @@ from base64 import urlsafe_b64encode
 
 from hypothesis import strategies as st
 
-from raftbook.engine import EditQuestion, RefundQuestion
+from raftbook.engine import (
+    Capture,
+    EditQuestion,
+    Hold,
+    HoldRecord,
+    HoldStatus,
+    Leg,
+    RefundQuestion,
+    Release,
+    TransferList,
+    WaiveReferences,
+)
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
@@ -77,6 +88,7 @@ from raftbook.vocabulary.types import (
     Side,
     TimeInForce,
     TradingStatus,
+    TransferType,
     Weekday,
 )
 
@@ -308,11 +320,23 @@ new_nodes = built(
     AddNode, node_ids, addresses, addresses, st.booleans(), invitations, not_after, st.none() | public_keys
 )
 references = st.from_regex(r"[!-~]{1,64}", fullmatch=True)
+search, payees = (optional_times, optional_times), st.none() | identifiers
+legs = built(Leg, st.just(TransferType.TRANSFER), identifiers, symbols, numbers, identifiers) | built(
+    Leg, st.sampled_from((TransferType.DEPOSIT, TransferType.WITHDRAW)), identifiers, symbols, numbers, st.none()
+)
+terms_of_holds = identifiers, references, symbols, numbers, st.sampled_from(HoldStatus), positive_integers
+holds = built(HoldRecord, *terms_of_holds, payees, optional_times, optional_numbers, optional_times)
+found_holds = st.none() | holds
 of_money: st.SearchStrategy[Command] = st.one_of(
     built(AddAsset, symbols, decimals, not_after),
-    built(Deposit, identifiers, symbols, numbers, references, not_after),
-    built(Withdraw, identifiers, symbols, numbers, references, not_after),
-    built(Transfer, identifiers, symbols, numbers, references, identifiers, not_after),
+    built(Deposit, identifiers, symbols, numbers, references, not_after, *search),
+    built(Withdraw, identifiers, symbols, numbers, references, not_after, *search),
+    built(Transfer, identifiers, symbols, numbers, references, identifiers, not_after, *search),
+    built(TransferList, identifiers, references, st.lists(legs, min_size=1, max_size=3).map(tuple), not_after, *search),
+    built(Hold, identifiers, symbols, numbers, references, payees, optional_times, not_after, *search, found_holds),
+    built(Capture, identifiers, references, optional_numbers, not_after, *search, found_holds),
+    built(Release, identifiers, references, not_after, *search, found_holds),
+    built(WaiveReferences, not_after),
     built(
         SetFees,
         symbols,

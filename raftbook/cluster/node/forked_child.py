@@ -174,24 +174,18 @@ def _exit_code_of(work: Callable[[], object]) -> int:
     return CHILD_DONE
 
 
-async def computed_by_child(compute: Callable[[], bytes], *, timeout_s: float) -> bytes:
+async def computed_by_child(compute: Callable[[], bytes]) -> bytes:
     """Run `compute` in a forked child, on the state as it is now, and return its result.
 
     On a system without fork, the loop runs it.
 
     Raises:
-        NotReadyError: it took longer than `timeout_s`, or the child failed.
+        NotReadyError: the child failed, or took longer than a snapshot may.
         StorageError: as in `fork_child`.
     """
     if not CAN_FORK:
         return compute()
-    try:
-        async with asyncio.timeout(timeout_s):
-            return (await written_by_child(one() for one in (compute,)))[0]
-    except TimeoutError:
-        raise NotReadyError(
-            f"not finished after {timeout_s:g} s; the state is large, or the machine is overloaded"
-        ) from None
+    return (await written_by_child(one() for one in (compute,)))[0]
 
 
 async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:

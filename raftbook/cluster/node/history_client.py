@@ -26,7 +26,7 @@ from raftbook.basics.systems import socket_pair
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.lookups import Items, Query
+from raftbook.records.history.lookups import FindReferences, Items, Query
 from raftbook.records.history.money.terms import look_up_terms
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.worker.confirmation import witnesses_in
@@ -83,6 +83,7 @@ _ENDS_OF_A_FAULT: Final = 2
 _SNAPSHOT_WAITS_S: Final = 60.0
 _JOBS_OF_PROCESS: Final = (
     Job.HISTORY_INDEX,
+    Job.HISTORY_REFERENCES,
     Job.HISTORY_COPY,
     Job.HISTORY_REPAIR,
     Job.HISTORY_RESTORING,
@@ -289,12 +290,13 @@ class HistoryClient:
     # Querying the history process, and answering its requests.
 
     async def ask(self, query: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
-        """Send a query to the history, and return its answer as `kind`. It covers all entries applied so far.
+        """Send a query to the history, and return its answer as `kind`. It covers all applied entries that it needs.
 
         Raises NotReadyError if no answer comes within `timeout_s`, for example while the history catches up. The
         process then drops the query, as it does if the caller is cancelled.
         """
-        self._tell()
+        if not isinstance(query, FindReferences) or query.wanted_index > self._told_index:
+            self._tell()
         self._queries += 1
         number, message = self._queries, frame(Ask(self._queries, query))
         answer: asyncio.Future[msgspec.Raw] = self._loop.create_future()

@@ -16,8 +16,10 @@ from raftbook.engine.state.by_symbol import BySymbol
 from raftbook.engine.state.catalog import Catalog
 from raftbook.engine.state.event_writer import EventWriter
 from raftbook.engine.state.feature_level import FeatureLevel
+from raftbook.engine.state.open_holds import OpenHolds
 from raftbook.engine.state.order import order_of
 from raftbook.engine.state.refused_orders import RefusedOrders
+from raftbook.engine.state.refused_transfers import RefusedTransfers
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, EngineRequest
 from raftbook.engine.state.senders import Senders
@@ -25,9 +27,11 @@ from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.terms import OrderRequest
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, KeyRecord
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, HoldRecord, KeyRecord
+from raftbook.vocabulary.references import terms_of_hold
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
 from raftbook.vocabulary.types import (
+    LEDGER_LEVEL,
     MAX_INTEGER,
     NO_WORK_LIMITS,
     RETRIES_LEVEL,
@@ -106,6 +110,9 @@ class Funds:
     those of all accounts, in the order in which they are forgotten; below that level it is None. `transfer_counts`
     counts the accepted ones by asset. `last_move` changes with each accepted one. Only caches read it.
 
+    From level 9 on, these have only accepted payments and ended holds, and an asset's count never falls. LedgerRow
+    describes the other fields.
+
     A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
     indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
     still include repaid debts.
@@ -117,10 +124,15 @@ class Funds:
         "assets",
         "came_in",
         "credit",
+        "forgotten",
+        "holds",
         "last_move",
         "queue",
+        "raised_index",
+        "refusals",
         "transfer_counts",
         "transfers",
+        "waived_index",
     )
 
     def __init__(self) -> None:
@@ -131,6 +143,10 @@ class Funds:
         self.queue: deque[AnsweredTransfer] | None = None
         self.transfer_counts: dict[str, int] = {}
         self.last_move = object()
+        self.refusals = RefusedTransfers()
+        self.holds = OpenHolds()
+        self.forgotten = (0, 0)
+        self.raised_index = self.waived_index = 0
         self._debtors: dict[str, dict[str, Balance]] = {}
         self._most_owed: dict[str, int] = {}
 
@@ -161,20 +177,67 @@ class Funds:
         # Use the asset's own string as the key: a dictionary finds an identical object faster.
         return account.balance(self.assets[asset].asset)
 
+    def known(self, account: str, reference: str) -> AnsweredTransfer | None:
+        """What the exchange itself knows of a reference: a payment, a hold, a refusal, or nothing. O(1)."""
+        of_account = self.transfers.get(account)
+        if of_account is not None and reference in of_account:
+            return of_account[reference]
+        hold = self.holds.get(account, reference)
+        if hold is not None:
+            return AnsweredTransfer(account, reference, None, None, None, None, 0, terms=terms_of_hold(hold), hold=hold)
+        return self.refusals.rows.get((account, reference))
+
     def remember(self, answered: AnsweredTransfer) -> None:
-        self.transfers.setdefault(answered.account, OrderedDict())[answered.reference] = answered
+        of_account = self.transfers.get(answered.account)
+        if of_account is None:
+            of_account = self.transfers[answered.account] = OrderedDict()
+        of_account[answered.reference] = answered
         if self.queue is not None:
             self.queue.append(answered)
         if answered.reason is None:
-            self.transfer_counts[answered.asset] = self.transfer_counts.get(answered.asset, 0) + 1
+            self.last_move = answered
+            if answered.asset is not None:
+                self.note_use(answered.asset)
+
+    def note_use(self, asset: str) -> None:
+        self.transfer_counts[asset] = self.transfer_counts.get(asset, 0) + 1
+
+    def add_hold(self, account: Account, hold: HoldRecord) -> None:
+        self.holds.add(hold)
+        self.balance(account, hold.asset).held += hold.amount.mantissa
+        self.note_use(hold.asset)
+
+    def index_of(self, answered: AnsweredTransfer) -> int:
+        """The log index that a search must reach to cover this reference."""
+        return self.raised_index if answered.log_index is None else answered.log_index
+
+    def forget_oldest(self) -> None:
+        """From level 9 on: leaves the oldest reference to the histories."""
+        assert self.queue is not None
+        oldest = self.queue.popleft()
+        self._drop(oldest)
+        self.forgotten = self.index_of(oldest), oldest.time
 
     def forget(self, answered: AnsweredTransfer) -> None:
+        self._drop(answered)
+        if answered.reason is None and answered.asset is not None:
+            self.transfer_counts[answered.asset] -= 1
+
+    def _drop(self, answered: AnsweredTransfer) -> None:
         of_account = self.transfers[answered.account]
         del of_account[answered.reference]
         if not of_account:
             del self.transfers[answered.account]
-        if answered.reason is None:
-            self.transfer_counts[answered.asset] -= 1
+
+    def set_refusals_apart(self, log_index: int) -> None:
+        """Moves the refusals to their own table, as level 9 requires. O(references)."""
+        if self.queue:
+            self.raised_index = log_index
+            for answered in self.queue:
+                if answered.reason is not None:
+                    self._drop(answered)
+                    self.refusals.add(answered)
+            self.queue = deque([answered for answered in self.queue if answered.reason is None])
 
     def forget_old(self, account: str, now: int, kept: int) -> None:
         """At feature level 3: forget the account's old transfers, except its last `kept`. O(1) for each one."""
@@ -383,12 +446,15 @@ class State:
 
     @feature_level.setter
     def feature_level(self, level: int) -> None:
+        is_new_ledger = self._level.number < LEDGER_LEVEL <= level
         self._level.number = level
         if level > 1:
             self.registry.closed.share()
         self.registry.closed.has_table = level >= RETRIES_LEVEL
         if level >= TRANSFER_LIMIT_LEVEL:
             self.funds.share(self.writer.time, self.registry.closed.kept)
+        if is_new_ledger:
+            self.funds.set_refusals_apart(self.writer.log_index)
         if level >= VENUE_LEVEL:
             self.request.least_price = BELOW_ZERO
         self.writer.tape.is_on = level >= TAPE_LEVEL
@@ -440,6 +506,13 @@ class State:
             self.accounts.pop(name, None)
         else:
             self.accounts[name] = record
+
+    def reference_row(
+        self, account: str, reference: str, terms: int, hold: HoldRecord | None = None
+    ) -> AnsweredTransfer:
+        """The row of a list or a hold that is answered now."""
+        time, log_index = self.writer.time, self.writer.log_index
+        return AnsweredTransfer(account, reference, None, None, None, None, time, None, None, log_index, terms, hold)
 
     def is_blocked(self, account: str) -> bool:
         """Whether the account may not enter or replace orders."""

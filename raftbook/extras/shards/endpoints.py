@@ -48,6 +48,7 @@ from raftbook.serving.api.http.order_reads import NEXT_HEADER, OrderReadHandlers
 from raftbook.serving.api.reading.query import SYMBOL, Parameter, Query
 from raftbook.serving.api.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.api.venue.holdings import HoldingHandlers
+from raftbook.serving.api.venue.holds import HoldHandlers
 from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import NeedHandlers
 from raftbook.serving.api.venue.pages import joined_pages
@@ -102,6 +103,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._list, (), (AdjustmentHandlers.list_questions,)),
             (self._dry_run, (), (AdjustmentHandlers.dry_run,)),
             (self._ask_a_node, (), (AdjustmentHandlers.list_adjustments, AdjustmentHandlers.dry_run_many)),
+            (self._ask_a_node, (), (HoldHandlers.list_holds, HoldHandlers.list_ended_holds)),
             (self._alive, (), (ClusterHandlers.alive,)),
             (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
         ]

@@ -25,6 +25,7 @@ from raftbook.serving.server.formats.problems import problem_of, stamp_refused
 from raftbook.serving.service.batcher import check_not_draining
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.disclosure import ReportWriter
+from raftbook.serving.service.reference_search import to_search, with_searches
 from raftbook.serving.service.stamping import final_problem, with_refusals
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.records import KeyRecord
@@ -90,6 +91,7 @@ class ClientLink:
         self._delay_s = self.random.choice(DELAYS_S)
         self._caller = Caller(Rules(), name)
         self._caller.sign_in_connection(KeyRecord(name, name, Role.ADMIN, (ALL_ACCOUNTS,), "", 0))
+        self._searches: dict[tuple[str, int], asyncio.Task[None]] = {}
         self._ahead_ns = 0
         self._takes_stamps: dict[str, bool] = {}
         self.context = Context(
@@ -166,6 +168,33 @@ class ClientLink:
     # The stand-in for the /v1 API. These methods run in the node's simulated process.
 
     def _serve(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
+        earlier = self._searches.get((node.machine, node.life))
+        if (earlier and not earlier.done()) or any(_to_search(node, message) for message in messages):
+            search = asyncio.create_task(self._search(node, messages, earlier))
+            self._searches[node.machine, node.life] = search
+        else:
+            self._take(node, messages)
+
+    async def _search(
+        self, node: SimulatedNode, messages: Sequence[Message], earlier: asyncio.Task[None] | None
+    ) -> None:
+        """Adds the searches to the payments. The client's messages keep their order, as they do on a connection."""
+        if earlier is not None:
+            await earlier
+        for message in messages:
+            places, copies = _to_search(node, message), [*message.copies]
+            try:
+                searched = await with_searches(node.service, [copies[at].command for at in places]) if places else []
+            except RaftbookError as error:
+                node.checks.recoveries[f"a payment is put off with {error.code}"] += 1
+                self._reply(node, message, error)
+                continue
+            for at, command in zip(places, searched, strict=True):
+                node.checks.recoveries["a history knows a repeated payment"] += command.found_terms is not None
+                copies[at] = copies[at]._replace(command=command)
+            self._take(node, [replace(message, copies=copies, on_answer=message.answer)])
+
+    def _take(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
         for message in messages:
             try:
                 first, errors = (message.follows, {}) if message.follows else self._enter(node, message)
@@ -233,6 +262,10 @@ class ClientLink:
         for at, refusal in errors.items():
             told.insert(at, refused_report(refusal))
         self._reply(node, message, cast("list[Report]", told))
+
+
+def _to_search(node: SimulatedNode, message: Message) -> list[int]:
+    return [] if message.follows else to_search(node.service, [copy.command for copy in message.copies])
 
 
 def _lost(node: SimulatedNode) -> LostAnswerError:

@@ -19,6 +19,7 @@ from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, Sto
 from raftbook.extras.simulator.adjustment_workload import AdjustmentFlow
 from raftbook.extras.simulator.client_link import ClientLink
 from raftbook.extras.simulator.client_shells import BatchShell, SessionShell
+from raftbook.extras.simulator.ledger_workload import LedgerFlow
 from raftbook.extras.simulator.mistakes import mistake
 from raftbook.extras.simulator.mix import Feature, Mix, random_of
 from raftbook.extras.simulator.sending_checks import Call, Traced, check_calls
@@ -40,7 +41,7 @@ from raftbook.vocabulary.commands import (
     SetAccountLimits,
     Tick,
 )
-from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, STOPS_LEVEL, VENUE_LEVEL, Number
+from raftbook.vocabulary.types import ADJUSTMENTS_LEVEL, LEDGER_LEVEL, STOPS_LEVEL, VENUE_LEVEL, Number
 
 BACKED: Final = ("COIN",)
 """The symbols whose orders need funds. Clients trade them once their node's feature level supports balances."""
@@ -55,6 +56,7 @@ class _Use(NamedTuple):
 
 _USES: Final = {
     Feature.MISTAKES: _Use(VENUE_LEVEL, 0.2),
+    Feature.LEDGER: _Use(LEDGER_LEVEL, 0.5),
     Feature.ADJUSTMENTS: _Use(ADJUSTMENTS_LEVEL, 0.15),
     Feature.ACCOUNT_LIMITS: _Use(FIRST_LEVELS[SetAccountLimits], 0.02),
     Feature.VENUE: _Use(VENUE_LEVEL, 0.4),
@@ -100,6 +102,7 @@ class SimulatedClient:
         self._flow_with_money = flow(client_order_id_prefix=f"{name}-money-", backed=BACKED)
         self._venue = VenueFlow(seed + 1, (name, f"{name}-2"), f"{name}-venue-", exotic_share, clock)
         self._adjustments = AdjustmentFlow(self._random, name)
+        self._ledger = LedgerFlow(self._random, name)
         self._is_stopped = False
         self.link = ClientLink(cluster, name)
         self._fault_share = self._random.choice(FAULT_SHARES)
@@ -186,6 +189,8 @@ class SimulatedClient:
     def _next_command(self, commands: Iterator[Command]) -> Command:
         if self._wants(Feature.MISTAKES):
             return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
+        if self._wants(Feature.LEDGER):
+            return self._ledger.command(self._cluster.scheduler.time_ns)
         if self._wants(Feature.ADJUSTMENTS):
             return self._adjustments.command(self._node.state.exchange)
         return self._with_level_9(next(commands))

@@ -44,12 +44,14 @@ class Feature(StrEnum):
     INSTANCE = auto()
     ADJUSTMENTS = auto()
     """Questions, corrections, dividends and limits on positions."""
+    LEDGER = auto()
+    """Holds, lists of transfers and repeated payments, with a tiny table of references."""
     MONTHS = auto()
     """The run skips ahead by some months, so that ended instruments are archived."""
 
 
-SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2}
-"""The share of runs that have each feature. HEAVY_TRADER is rarer because it takes the most time."""
+SHARES: Final = dict.fromkeys(Feature, 0.5) | {Feature.HEAVY_TRADER: 0.2, Feature.LEDGER: 0.3}
+"""The share of runs that have each feature. HEAVY_TRADER takes the most time, and LEDGER shrinks all tables."""
 
 
 class Mix(NamedTuple):
@@ -79,7 +81,7 @@ def random_of(seed: int, purpose: str) -> Random:
 
 def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
     draw = random_of(seed, "mix")
-    sources = dict.fromkeys(Feature, draw) | {Feature.MONTHS: random_of(seed, "months")}
+    sources = dict.fromkeys(Feature, draw) | {late: random_of(seed, late) for late in (Feature.MONTHS, Feature.LEDGER)}
     drawn = [feature for feature, share in SHARES.items() if sources[feature].random() < share]
     features = frozenset(drawn if focus.features is None else focus.features)
     if Feature.FIX not in features:
@@ -91,6 +93,8 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
         founding_commands=tuple(map(encode_command, OrderFlow(seed, exotic_share=exotic_share).instruments())),
         closed_orders_kept=CROWDED_ORDERS_KEPT if Feature.CROWDED_FIX in features else CLOSED_ORDERS_KEPT,
     )
+    if Feature.LEDGER in features:
+        settings = settings._replace(closed_orders_kept=1)
     if Feature.ACCOUNT_LIMITS in features:
         settings = settings._replace(founding_limits=(encode_command(SetAccountLimits(None, 60, 30)),))
     if Feature.HEAVY_TRADER in features:

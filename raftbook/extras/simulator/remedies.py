@@ -53,6 +53,7 @@ from raftbook.extras.simulator.accidents import live_with_accidents
 from raftbook.extras.simulator.life import Life, live
 from raftbook.extras.simulator.mix import Feature, Focus
 from raftbook.extras.simulator.world import network
+from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.serving.service.caller import Caller
 from raftbook.vocabulary import split_entry
 from raftbook.vocabulary.stamp_bytes import PASSED
@@ -345,6 +346,7 @@ def _another_order(_: Any, state: Any, request: EngineRequest, _known: Any) -> A
 
 
 _remedy("a transfer counts once", OWN, Funds, "remember")(lambda *_: None)
+_remedy("a history knows old references", OWN, ReferenceIndex, "_add")(lambda *_: None)
 _remedy("nothing is executed late", OWN, EngineRequest, "is_late")(lambda *_: False)
 _remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lambda _, _clocks, own_ns, *_others: own_ns)
 _remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: None)
@@ -495,6 +497,7 @@ _FOCUS: Final = {
     "a dot that such a leader repeats is executed once": _focus("hand over", "slow disk", "isolate"),
     "a client order id is one order": _focus("pause", "isolate"),
     "a transfer counts once": _focus("pause", "isolate", features=(Feature.MONEY,)),
+    "a history knows old references": _focus("rest", features=(Feature.LEDGER,)),
     "nothing is executed late": _focus("isolate", "clock jump"),
     "a minority of wrong clocks is outvoted": _focus("clock jump", "hand over"),
     "what is not executed is sent again": _focus("break a connection", "flood", "disk full"),

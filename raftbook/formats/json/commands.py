@@ -32,9 +32,10 @@ from raftbook.formats.json.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Fo
 from raftbook.formats.json.numbers import shown
 from raftbook.formats.json.typed.spellings import respelled
 from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
+from raftbook.vocabulary.records import Leg
 
-MAX_COMMAND_JSON_BYTES: Final = 16_384
-"""Longer input is refused before it is parsed. Every valid command is much shorter."""
+MAX_COMMAND_JSON_BYTES: Final = 32_768
+"""Longer input is refused before it is parsed. Every valid command fits, even a list of 100 transfers."""
 
 Source: TypeAlias = Any
 """JSON as bytes, a string or `msgspec.Raw`. The type is Any, since compiled code would reject Raw in a union."""
@@ -187,7 +188,7 @@ def command_from_fields(
 def json_from_fields(fields: Mapping[Any, object]) -> bytes:
     """Encodes a mapping of fields as a JSON object. Raises InvalidCommandError for values that no command can have."""
     for name, value in fields.items():
-        if not (_is_plain(value) or (name in ("orders", "phases", "offsets") and _are_objects(value))):
+        if not (_is_plain(value) or (name in ("orders", "legs", "phases", "offsets") and _are_objects(value))):
             raise InvalidCommandError(
                 f"{shown(name)}: not a valid value; use text, a number, true, false, null or an array of text", name
             )
@@ -287,6 +288,7 @@ _MISSING_PATTERN: Final = re.compile(r"Object missing required field `(\w+)`")
 _UNKNOWN_PATTERN: Final = re.compile(r"Object contains unknown field `(.*?)`(?: - at .*)?", re.DOTALL)
 _FIELD_PATTERN: Final = re.compile(r"(.*?) - at `\$\.(\w+)`", re.DOTALL)
 _LIST_ORDER_PATTERN: Final = re.compile(r"(.*) - at `\$\.orders\[(\d+)\](\.\w+)?`", re.DOTALL)
+_LEG_PATTERN: Final = re.compile(r"(.*) - at `\$\.legs\[(\d+)\](\.\w+)?`", re.DOTALL)
 _TYPE_PATTERN: Final = re.compile(r"Expected `([^`]+)`, got `([^`]+)`")
 _VALUE_PATTERN: Final = re.compile(r"Invalid value '(.*)'", re.DOTALL)
 
@@ -303,6 +305,9 @@ def _explained(error: Exception, op: str | None, known: Iterable[str]) -> Invali
     if match := _LIST_ORDER_PATTERN.fullmatch(text):
         of_order = msgspec.ValidationError(f"{match[1]} - at `${match[3]}`" if match[3] else match[1])
         return of_list_order(int(match[2]), _explained(of_order, "new", LIST_ORDER.__struct_fields__))
+    if match := _LEG_PATTERN.fullmatch(text):
+        of_leg = msgspec.ValidationError(f"{match[1]} - at `${match[3]}`" if match[3] else match[1])
+        return of_list_order(int(match[2]), _explained(of_leg, "transfer", Leg._fields), "legs")
     if match := _MISSING_PATTERN.match(text):
         return invalid(match[1], "missing", _expectation(match[1], op) or "")
     if match := _UNKNOWN_PATTERN.fullmatch(text):
@@ -324,6 +329,8 @@ def _explained(error: Exception, op: str | None, known: Iterable[str]) -> Invali
 
 
 def _expectation(field: str, op: str | None) -> str | None:
+    if field == "op" and op == "transfer":  # Only a leg can lack its `op` while that is known.
+        return "deposit, withdraw or transfer"
     return _EXPECTED_OPERATION if field == "op" else expected_of(field, None if op is None else COMMANDS[op])
 
 

@@ -12,7 +12,7 @@ from mypy_extensions import i64
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
 from raftbook.formats.json.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form, fields_in_json
-from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, encode_command
+from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, ONLY_TRANSFERS_PAY, encode_command
 from raftbook.vocabulary.commands import (
     COMMANDS,
     NO_QUANTITY,
@@ -29,12 +29,15 @@ from raftbook.vocabulary.commands import (
     RemoveNode,
     SetAccountLimits,
     SettleQuestion,
+    TransferList,
     Uncross,
 )
-from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind
+from raftbook.vocabulary.fields import ANY_NUMBER, Amount, Kind, fields_of
+from raftbook.vocabulary.records import Leg
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     MAX_INTEGER,
+    MOST_LEGS,
     MOST_LIST_ORDERS,
     ListType,
     Number,
@@ -42,6 +45,7 @@ from raftbook.vocabulary.types import (
     Role,
     TimeInForce,
     TradingStatus,
+    TransferType,
     row_of,
 )
 
@@ -90,6 +94,7 @@ _SPEND: Final = 14
 _PROCEEDS: Final = 19
 assert NewOrder._fields[_PROCEEDS] == "proceeds"
 _new_tuple: Final[Any] = tuple.__new__
+_LEG_FIELDS: Final = {field.name: FieldReader(field.name, field.kind, may_be_null=False) for field in fields_of(Leg)}
 _SYMBOL: Final = FieldReader("symbol", SYMBOL.kind, may_be_null=False)
 
 
@@ -206,12 +211,12 @@ def _order_of_list(reader: _FormReader, item: object, defaults: dict[str, Any], 
     return NewOrder(*values)
 
 
-def of_list_order(place: int, error: InvalidCommandError) -> InvalidCommandError:
-    """Prefixes an order's error with its position in a list, as in `orders[1].price`."""
-    text = str(error)
+def of_list_order(place: int, error: InvalidCommandError, array: str = "orders") -> InvalidCommandError:
+    """Prefixes the error of an order or a leg with its position in the list, as in `orders[1].price`."""
+    text, item = str(error), f"{array}[{place}]"
     if error.field is None or not text.startswith(error.field):
-        return InvalidCommandError(f"orders[{place}]: {text}", f"orders[{place}]")
-    return InvalidCommandError(f"orders[{place}].{text}", f"orders[{place}].{error.field}")
+        return InvalidCommandError(f"{item}: {text}", item)
+    return InvalidCommandError(f"{item}.{text}", f"{item}.{error.field}")
 
 
 def _complete_change(values: list[Any]) -> None:
@@ -242,10 +247,29 @@ def _complete(command: type[Command], values: list[Any]) -> None:
         _check_length(SettleQuestion._make(values), "winners")
     elif command is CorrectQuestion:
         _check_length(CorrectQuestion._make(values), "winners")
+    elif command is TransferList:
+        values[2] = _legs(values[2], values[0])
     elif command is CorrectPayment and values[2] == values[3]:
         raise InvalidCommandError("from_account, to_account: they are the same; name two accounts", "to_account")
     for name in OF_NODES.get(command, ()):
         values.insert(command._fields.index(name), None)
+
+
+def _legs(items: list[object], account: str) -> tuple[Leg, ...]:
+    if not 0 < len(items) <= MOST_LEGS:
+        raise invalid("legs", f"{len(items)} are given", expected_of("legs") or "")
+    legs = []
+    for place, item in enumerate(items):
+        try:
+            given = [(field, getattr(item, name)) for name, field in _LEG_FIELDS.items()]
+            values: list[Any] = [None if value is None else field.read(value) for field, value in given]
+            leg = Leg(values[0], values[1] or account, values[2], values[3], values[4])
+            if (leg.op is TransferType.TRANSFER) is (leg.to_account is None):
+                raise InvalidCommandError(f"to_account: {ONLY_TRANSFERS_PAY}", "to_account")  # noqa: TRY301
+        except InvalidCommandError as error:
+            raise of_list_order(place, error, "legs") from error
+        legs.append(leg)
+    return tuple(legs)
 
 
 def _check_length(command: AddQuestion | SettleQuestion | CorrectQuestion, field: str) -> None:

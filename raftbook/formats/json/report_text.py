@@ -25,11 +25,13 @@ from raftbook.formats.json.shapes import (
     FEE,
     FILLED,
     FLAG,
+    HIDDEN,
     INLINE,
     INTEGER,
     ITEMS,
     JOINED,
     LINES,
+    NESTED,
     NOT_AFTER,
     NUMBER,
     ORDERS,
@@ -50,6 +52,7 @@ from raftbook.vocabulary.event_bytes import are_orders, decode_plain, encode_pla
 from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection, place_of
 from raftbook.vocabulary.execution import APART
 from raftbook.vocabulary.readers.cursor import Cursor
+from raftbook.vocabulary.records import HoldRecord, Leg
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
 
 if TYPE_CHECKING:
@@ -101,6 +104,7 @@ class EventText(Cursor):
         "_accepted_head",
         "_decimals",
         "_floor",
+        "_hold",
         "_instrument_count",
         "_instruments",
         "_log_index",
@@ -135,6 +139,8 @@ class EventText(Cursor):
         """The cached JSON with which an accepted or a rejected report of `_origin` begins."""
         self._reason = b""
         """The reason and the detail of the last refusal, as JSON."""
+        self._hold = b""
+        """The hold of the last event that had one, as a member of a JSON object."""
         self.is_duplicate = False
         """Whether the last event answers a repeated submission."""
         self._not_after: int = 0
@@ -160,7 +166,7 @@ class EventText(Cursor):
     def begin(self, out: BytesWriter, instruments: Mapping[str, Instrument]) -> None:
         """Starts a new JSON text, which is appended to `out`."""
         self.out = out
-        self._reason = b""
+        self._reason = self._hold = b""
         self.is_duplicate = False
         self._names_symbol = True
         if instruments is not self._instruments or len(instruments) != self._instrument_count:
@@ -264,6 +270,7 @@ class EventText(Cursor):
                 out.append(44)
             self.event()
         out.append(93)
+        out.write(self._hold)
         if not execution.accepted:
             out.write(self._reason)
         if self.is_duplicate:
@@ -433,6 +440,13 @@ class EventText(Cursor):
             out.append(34)
         elif kind == ITEMS:
             out.write(name + self._items(name[2:-2].decode()))
+        elif kind == NESTED and name == _LEGS:
+            out.write(name + b"[" + b",".join([self._nested(_LEG) for _ in range(self.next_length())]) + b"]")
+        elif kind == NESTED:
+            self._hold = name + self._nested(_HOLD)
+            out.write(self._hold)
+        elif kind == HIDDEN:
+            self.next_any_integer()
         elif kind == LINES:
             out.write(name + _encode_json(self.next_text().decode()))
         elif kind == NOT_AFTER:
@@ -447,6 +461,11 @@ class EventText(Cursor):
             assert kind == TEXTS, "refusals are written by themselves"
             out.write(name)
             self._texts(out)
+
+    def _nested(self, shape: Shape) -> bytes:
+        fields = BytesWriter()
+        self._fields(fields, shape, 0, self.next_length())
+        return b"{" + fields.getvalue()[1:] + b"}"
 
     def _items(self, field: str) -> bytes:
         return _encode_json(write_items(field, decode_plain(self.next_values(1))))
@@ -523,6 +542,9 @@ class EventText(Cursor):
 
 
 _ORDER: Final = SHAPES[OrderState]
+_HOLD: Final = SHAPES[HoldRecord]
+_LEG: Final = SHAPES[Leg]
+_LEGS: Final = b',"legs":'
 _SIDE_AT: Final = place_of(OrderState, "side")
 _PRICE_AT: Final = place_of(OrderState, "price")
 _ORDER_MEMBER: Final = b',"order":{'
@@ -623,6 +645,7 @@ def record_text(
     | AdjustmentRecord
     | AssetRecord
     | BalanceRecord
+    | HoldRecord
     | PositionRecord
     | Schedule,
     instruments: Mapping[str, Instrument],

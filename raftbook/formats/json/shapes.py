@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Union, final, get_args, get_
 
 from raftbook.vocabulary.commands import COMMAND_CLASSES
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderState
-from raftbook.vocabulary.fields import Items, Orders, Text, Unit, hints_of
+from raftbook.vocabulary.fields import Items, Nested, Orders, Text, Unit, hints_of
 from raftbook.vocabulary.records import RECORDS
 from raftbook.vocabulary.types import Number, Reason, SelfTradePrevention
 
@@ -69,6 +69,11 @@ ITEMS: Final = 25
 LINES: Final = 26
 """A text that may have line feeds and tabs."""
 
+NESTED: Final = 27
+"""A record as a nested object, or an array of such records."""
+HIDDEN: Final = 28
+"""The result of a node's search for a reference, which means nothing to a client."""
+
 WORD: Final = 32
 """The base of the kinds for words: a field of kind WORD + n takes its texts from `WORDS[n]`."""
 
@@ -117,6 +122,8 @@ class Shape:
 
 def _kind(name: str, hint: object, integer: int) -> int:
     """Returns the kind of a field from its type hint. `integer` is the kind to use for a plain integer."""
+    if name in ("searched_index", "found_terms"):
+        return HIDDEN
     optional = False
     if get_origin(hint) in (Union, UnionType):
         parts = [part for part in get_args(hint) if part is not NoneType]
@@ -129,6 +136,8 @@ def _kind(name: str, hint: object, integer: int) -> int:
             return _OF_TRADES.get(name) or _UNITS[declared]
         if isinstance(declared, Items):
             return ITEMS
+        if isinstance(declared, Nested):
+            return NESTED
         if isinstance(declared, Orders):
             return ORDERS
         if isinstance(declared, Text) and declared.pattern.search('"\\'):

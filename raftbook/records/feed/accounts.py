@@ -22,6 +22,7 @@ from raftbook.vocabulary.events import (
     Event,
     FeesEvent,
     FillCorrection,
+    HoldEvent,
     InstrumentEvent,
     LevelEvent,
     MassCanceled,
@@ -78,6 +79,8 @@ def accounts_of(event: Event) -> tuple[str, ...]:
         account = event.account
     elif isinstance(event, AccountEvent):
         account = event.account.account
+    elif isinstance(event, HoldEvent):
+        account = event.hold.account
     elif isinstance(event, SessionEvent):
         account = event.session.account
     elif isinstance(event, Rejection):

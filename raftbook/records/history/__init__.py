@@ -28,5 +28,6 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     ledger.py           the changes of an account's balances, and the balance after each
     lookups.py          the query and result types
     search/             runs the queries
+    references/         the index of the last 30 days' payments, by their references
     worker/             the process
 """

@@ -10,6 +10,7 @@ the number of their kind.
 | `order_canceled` | an order ended, but not as `filled`. An order sized by amount may still have traded in full |
 | OrderFilled | the preceding trade filled an order completely |
 | `transferred` | a deposit, withdrawal or transfer |
+| `hold_changed` | a hold ended |
 | `position_settled` | an account was paid for its position in a contract |
 | `money_moved` | a correction or a dividend gave an account money, or took it |
 | `fill_corrected` | one side of a trade was busted |
@@ -34,6 +35,7 @@ from msgspec import Struct
 from raftbook.records.balance_changes import Payment
 from raftbook.vocabulary.codes import (
     FILL_CORRECTED,
+    HOLD_CHANGED,
     MONEY_MOVED,
     ORDER_ACTIVATED,
     ORDER_REPLACED,
@@ -46,6 +48,7 @@ from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
 from raftbook.vocabulary.events import (
     Event,
     FillCorrection,
+    HoldEvent,
     MovementEvent,
     OrderEvent,
     PositionEvent,
@@ -143,7 +146,7 @@ class _PaymentHead(Struct, array_like=True, gc=False):
     timestamp: int
 
 
-_WITH_PAYMENT_HEAD: Final = (TRANSFERRED, POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
+_WITH_PAYMENT_HEAD: Final = (TRANSFERRED, HOLD_CHANGED, POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
 MARK_BEGINS: Final = encode_plain((ACCEPTED, None, 0, 0, 0))[:3]
 """The byte prefix of the records of order acceptance times. Searches use it to find them without decoding."""
 
@@ -154,6 +157,7 @@ ended_order_of: Final = msgspec.msgpack.Decoder(EndedOrder).decode
 decode_end: Final = msgspec.msgpack.Decoder(End).decode
 decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
+decode_hold: Final = msgspec.msgpack.Decoder(HoldEvent).decode
 decode_payout: Final = msgspec.msgpack.Decoder(PositionEvent).decode
 decode_movement: Final = msgspec.msgpack.Decoder(MovementEvent).decode
 PAYMENTS: Final[dict[int, Callable[[bytes], Payment]]] = {

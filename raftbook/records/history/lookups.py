@@ -7,7 +7,7 @@ that entry, after its first `count` results.
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
@@ -15,6 +15,7 @@ from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
 from raftbook.records.history.items import Place
 from raftbook.records.history.ledger import Holdings, Line
+from raftbook.vocabulary.records import HoldRecord
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number
 
 Cursor = tuple[int, int]
@@ -29,14 +30,14 @@ LAST_MIDNIGHT: Final = MAX_INTEGER - MAX_INTEGER % DAY_NS
 
 
 class Find(Struct, frozen=True, array_like=True, tag="find"):
-    """A query for the trades, fills, ended orders, transfers, settlements or order lists that match all filters.
+    """A query for the trades, fills, ended orders, transfers, ended holds, settlements or order lists that match.
 
     A filter of None matches everything. A result involves one of `accounts`, and has `from_time <= time < to_time`.
     With `order_id`, results come oldest first, and stop when that order ends. An order list is found by its acceptance,
     whether it has ended or not. Its result is the `order_accepted` of its first order.
     """
 
-    what: Literal["trades", "fills", "orders", "transfers", "lists", "settlements"]
+    what: Literal["trades", "fills", "orders", "transfers", "holds", "lists", "settlements"]
     limit: int
     accounts: tuple[str, ...] | None = None
     symbol: str | None = None
@@ -49,6 +50,8 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
     cursor: Cursor | None = None
     newest_first: bool = False
     from_list_id: int = 0
+    reference: str | None = None
+    """For transfers and holds: the reference, which one of `accounts` must own."""
 
 
 class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
@@ -201,6 +204,20 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
     up_to: int
 
 
+class FindReferences(Struct, frozen=True, array_like=True, tag="references"):
+    """A query for the payments of the last 30 days with these accounts and references. Returns KnownReferences.
+
+    The answer waits until the search can reach `wanted_index`, or has met a hole. Holes up to `waived_index` do not
+    count. `current_index` is the node's log index if it has caught up with its leader.
+    """
+
+    names: list[tuple[str, str]]
+    wanted_index: int
+    waived_index: int
+    now: int
+    current_index: int | None
+
+
 Query = (
     Find
     | FindLedger
@@ -220,6 +237,7 @@ Query = (
     | FindStretch
     | FindExtent
     | FindChecksum
+    | FindReferences
 )
 
 
@@ -236,6 +254,21 @@ class Page(Struct, frozen=True, array_like=True):
     complete_from: int
     answers: list[FoundItem]
     cursor: Cursor | None = None
+
+
+class KnownReference(NamedTuple):
+    """The log time of a payment, and the digest of its terms. An ended hold has its record instead."""
+
+    time: int
+    value: int | HoldRecord
+
+
+class KnownReferences(Struct, frozen=True, array_like=True):
+    """What was found for each name. The search is complete up to `searched_index`, where a hole may have ended it."""
+
+    searched_index: int
+    has_hole: bool
+    found: list[KnownReference | None]
 
 
 class Lines(Struct, frozen=True, array_like=True):

@@ -18,6 +18,7 @@ from raftbook.records.history.items import (
     ORDER_CHANGES,
     decode_end,
     decode_end_id,
+    decode_hold,
     decode_order_event,
     head_of,
     prevented_matches,
@@ -26,6 +27,7 @@ from raftbook.records.history.items import (
 from raftbook.vocabulary.codes import (
     BUY,
     FILL_CORRECTED,
+    HOLD_CHANGED,
     MONEY_MOVED,
     NONE,
     ORDER_ACCEPTED,
@@ -138,6 +140,11 @@ def _is_change(event: bytes, kind: i64) -> bool:
     return kind != ORDER_RESTATED or text_at(event, field_at(event, _REASON)) not in _NOT_STORED
 
 
+def _ends_hold(item: bytes) -> bool:
+    event = decode_hold(item)
+    return event.hold.ended_at is not None and not event.duplicate
+
+
 def _order_events(events: bytes, count: int) -> list[OrderEvent]:
     return [decode_order_event(raw) for raw in split_events(events, count) if EVENT_CLASSES[kind_of(raw)] is OrderEvent]
 
@@ -193,6 +200,7 @@ def items_of(
         elif (
             kind in (POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
             or (kind == TRANSFERRED and not _is_duplicate_transfer(events, begin))
+            or (kind == HOLD_CHANGED and _ends_hold(events[begin:end]))
             or (has_changes and kind in ORDER_CHANGES and _is_change(events[begin:end], kind))
         ):
             items.append(events[begin:end])

@@ -42,6 +42,7 @@ from raftbook.serving.api.stream.members_watch import MembersWatch
 from raftbook.serving.api.stream.session import Stream, Watches
 from raftbook.serving.api.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.api.venue.holdings import HoldingHandlers
+from raftbook.serving.api.venue.holds import HoldHandlers
 from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import CONDITION_PATH, NeedHandlers
 from raftbook.serving.api.venue.ranking import RankingHandlers
@@ -92,7 +93,7 @@ def api_of_node(
         needs=needs.own_needs,
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
-    readers = [kind(service) for kind in (*kinds, AdjustmentHandlers)]
+    readers = [kind(service) for kind in (*kinds, HoldHandlers, AdjustmentHandlers)]
     relay = Relay(
         service, node_service, VoterHandlers(service, node_service), tape, ReceiptHandlers(service, node_service)
     )

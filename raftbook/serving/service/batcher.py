@@ -9,7 +9,8 @@ whole, and a request that must wait, which would delay the others.
 
 The commands of other clients may overtake a large batch that was answered with `pending`. Those of the same client may
 not, so they wait here until the batch is executed. The batch itself waits here for the commands that the node accepted
-before it. A command that waits here is not in the intake yet.
+before it. In a large venue, payments wait here for a search of their references, and so do the later commands of their
+connection. A command that waits here is not in the intake yet.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.serving.service.node import Service
+from raftbook.serving.service.reference_search import to_search, with_searches
 from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, CommandRequest, refused
 from raftbook.serving.service.stamping import Stamping, admission_refusal
 from raftbook.serving.service.trade_terms import with_trade_terms
@@ -105,6 +107,10 @@ async def _submit_together(
     # which keeps them in order.
     is_whole = wait_s == 0 and len(commands) > PART
     until = await _wait_to_enter(service, caller, wait_s, follows_batches=not is_whole)
+    if places := to_search(service, commands):
+        searched = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
+        commands = [searched.get(at, command) for at, command in enumerate(commands)]
+        caller.check_current()
     stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
     when_joined()
     clock = asyncio.get_running_loop().time
@@ -207,7 +213,8 @@ class CommandBatcher:
         if self._without_terms:
             self._holding = asyncio.create_task(self._add_terms())
             return
-        if not self._service.draining and (self._behind_batches or _must_wait(self._service, self._caller)):
+        must_wait = self._behind_batches or _must_wait(self._service, self._caller)
+        if not self._service.draining and (must_wait or self._to_search(self._arrived)):
             # Until the node has joined the cluster, commands wait one by one, each with its own timeout. Once it has
             # joined, they wait together until the caller's earlier batch is executed.
             count = len(self._arrived) if self._service.has_joined else 1
@@ -249,12 +256,32 @@ class CommandBatcher:
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._answer(refused(requests, error))
         else:
-            for request in requests:
+            ready = await self._with_searches(requests)
+            for request in ready:
                 request.wait_s -= clock() - began_at
-            self._enter(requests)
+            if ready:
+                self._enter(ready)
         del self._arrived[: len(requests)]
         self._holding = None
         self.hand_over()
+
+    def _to_search(self, requests: list[CommandRequest]) -> list[int]:
+        return to_search(self._service, [request.command for request in requests])
+
+    async def _with_searches(self, requests: list[CommandRequest]) -> list[CommandRequest]:
+        """Adds the searches to the payments. If that fails, it refuses these, and returns only the other requests."""
+        places = self._to_search(requests)
+        if places:
+            payments = [requests[at] for at in places]
+            try:
+                searched = await with_searches(self._service, [request.command for request in payments])
+            except Exception as error:  # noqa: BLE001 (it is the answer)
+                self._answer(refused(payments, error))
+                failed = set(places)
+                return [request for at, request in enumerate(requests) if at not in failed]
+            for at, request in enumerate(payments):
+                request.command = searched[at]
+        return requests
 
     def _enter(self, requests: list[CommandRequest]) -> None:
         entered = _Entered(requests, asyncio.get_running_loop().time())
@@ -421,7 +448,7 @@ class RequestBatcher:
             caller.check_command(command)
             caller.count_orders(command)
         caller.has_submitted = True
-        if len(commands) != 1 or _must_wait(self._service, caller):
+        if len(commands) != 1 or _must_wait(self._service, caller) or to_search(self._service, commands):
             self._shared.hand_over()  # Pass earlier requests to the intake first, to keep the order.
             return await _submit_together(self._service, self._stamping, caller, commands, wait_s, when_joined, stamp)
         when_joined()

@@ -5,15 +5,15 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from raftbook.errors import ProblemError
 from raftbook.security.rate_limits import RecentRequests, RequestLimit
-from raftbook.vocabulary.commands import OF_TRADERS, AddNode, NewList
+from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, AddNode, Deposit, NewList, TransferList
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, TransferType
 
 NO_KEY: Final = "this server requires an API key; send `authenticate` first"
 
@@ -125,9 +125,11 @@ class Caller:
             self.count_more(size - 1)
 
     def count_orders(self, command: object) -> None:
-        """Charges an order list one request per order. The command itself must already have been counted once."""
+        """Charges a list one request per order or leg. The command itself must already have been counted once."""
         if isinstance(command, NewList):
             self.count_more(len(command.orders) - 1)
+        elif isinstance(command, TransferList):
+            self.count_more(len(command.legs) - 1)
 
     # Authorization: checking which roles and accounts the caller's key allows.
 
@@ -147,7 +149,7 @@ class Caller:
         record = self.record
         if record is None:
             return not self.lacks_key
-        return record.role is Role.ADMIN or (record.role is Role.TRADE and len(record.accounts) > 0)
+        return record.role is not Role.READ and len(record.accounts) > 0
 
     def is_for(self, account: str) -> bool:
         return not self.lacks_key if self.record is None else self.record.is_for(account)
@@ -155,7 +157,7 @@ class Caller:
     def check_role(self, role: Role) -> None:
         self.check_has_key()
         record = self.record
-        if record is not None and record.role < role:
+        if record is not None and not record.role.includes(role):
             article = "an" if role is Role.ADMIN else "a"
             raise _forbidden(
                 f"key {record.key_id} ({record.name}) is a {record.role.label} key, but this request needs "
@@ -199,8 +201,23 @@ class Caller:
         if isinstance(command, EncodedOrder) or isinstance(command, OF_TRADERS):  # noqa: SIM101 (compiled, the first is quick)
             self.check_role(Role.TRADE)
             self.check_account(command.account)
+        elif isinstance(command, OF_MONEY):
+            self._check_payment(command)
         else:
             self.check_role(Role.TRADE if isinstance(command, AdmissionRefusal) else Role.ADMIN)
+
+    def _check_payment(self, command: Any) -> None:
+        self.check_role(Role.MONEY)
+        if self.sees_all:
+            return
+        legs = command.legs if isinstance(command, TransferList) else ()
+        if isinstance(command, Deposit) or any(leg.op is TransferType.DEPOSIT for leg in legs):
+            raise _forbidden(
+                "a deposit makes new money, so it needs a key for all accounts; an administrator can create one with "
+                "`raftbook account create NAME --role money --accounts '*'`"
+            )
+        for payer in (command, *legs):
+            self.check_account(payer.account)
 
     def check_certificate(self, _: NodeRecord, /) -> None:
         """Checks that the caller may get a certificate for this node."""

@@ -43,6 +43,7 @@ from raftbook.serving.service.feeds.staleness import StaleNotices
 from raftbook.serving.service.keys import ClusterKeys
 from raftbook.serving.service.node import Service
 from raftbook.serving.service.reads import Reads
+from raftbook.serving.service.reference_search import times_of_reference
 from raftbook.serving.service.report_warnings import FUNDING, MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
@@ -213,6 +214,9 @@ class NodeExchangeService(ExchangeService):
         completed = await with_trade_terms(self._node_service, command, lookups)
         caller.check_current()  # The key may have been revoked meanwhile.
         return completed
+
+    async def times_of_reference(self, account: str, reference: str, wait_s: float) -> tuple[int, int]:
+        return await times_of_reference(self._node_service, account, reference, wait_s)
 
     # Checking and submitting the commands of one HTTP request.
 
@@ -430,7 +434,7 @@ class NodeChannel(CommandChannel):
         if tape is not None and (record := caller.record) is not None:
             if not caller.may_submit:
                 tape.awaits = frozenset([caller.name])
-            elif record.role is Role.TRADE and not caller.sees_all:
+            elif not caller.sees_all:
                 tape.awaits = frozenset([caller.name, *record.accounts])
 
     def hurry_tape(self) -> None:

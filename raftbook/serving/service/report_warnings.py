@@ -33,6 +33,7 @@ from raftbook.vocabulary.commands import (
     CorrectPayment,
     CorrectTrade,
     Deposit,
+    Hold,
     PayDividend,
     ReplaceOrder,
     SetAccountLimits,
@@ -41,18 +42,19 @@ from raftbook.vocabulary.commands import (
     SetFees,
     SetSchedule,
     Transfer,
+    TransferList,
 )
 from raftbook.vocabulary.event_bytes import kind_at
 from raftbook.vocabulary.events import AdjustmentEvent, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason, TransferType
 
 MOST_SUGGESTIONS: Final = 3
 """The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
-FUNDING: Final = (Deposit, SetCredit, Transfer, CorrectPayment, PayDividend)
+FUNDING: Final = (Deposit, SetCredit, Transfer, TransferList, Hold, CorrectPayment, PayDividend)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
 CHECKED_AFTERWARDS: Final = frozenset((*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
 """The commands that may get a warning once they are accepted. Those of FUNDING are checked before they run."""
@@ -261,9 +263,14 @@ def _is_cancel(command: Submission) -> bool:
     return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
 
 
-def _funded(command: Deposit | SetCredit | Transfer | CorrectPayment | PayDividend) -> list[str]:
+def _funded(command: Deposit | SetCredit | Transfer | TransferList | Hold | CorrectPayment | PayDividend) -> list[str]:
     """Returns the accounts that the command could create. With `allow_debt`, these include the payer."""
     if isinstance(command, Deposit | SetCredit):
         return [command.account]
+    if isinstance(command, Hold):
+        return [] if command.to_account is None else [command.to_account]
+    if isinstance(command, TransferList):
+        payees = (leg.to_account or leg.account for leg in command.legs if leg.op is not TransferType.WITHDRAW)
+        return [*dict.fromkeys(payees)]
     payers = [command.from_account] if not isinstance(command, Transfer) and command.allow_debt else []
     return payers if isinstance(command, PayDividend) else [*payers, command.to_account]

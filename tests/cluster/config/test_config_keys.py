@@ -70,7 +70,7 @@ def test_bootstrap_creates_the_configured_api_keys_after_the_instruments():
         ({"id": '"SHORT"'}, "key_id: 'SHORT' is not valid; expected a string of 8 to 32 of a-z 0-9"),
         ({"id": None}, "key_id: missing; expected a string"),
         ({"name": '"o ps"'}, "name: 'o ps' is not valid; expected a string of 1 to 64 of A-Z a-z 0-9 . _ : @ -"),
-        ({"role": '"king"'}, "role: unknown value 'king'; expected read, trade or admin"),
+        ({"role": '"king"'}, "role: unknown value 'king'; expected read, trade, money or admin"),
         ({"public_key": '"short"'}, "public_key: 'short' is not valid; expected 43 characters"),
         ({"accounts": '"alice"'}, "accounts: got str; expected an array"),
         ({"accounts": '["al ice"]'}, "accounts: 'al ice' is not a valid identifier"),

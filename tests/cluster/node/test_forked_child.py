@@ -32,7 +32,7 @@ async def test_a_child_sees_the_state_at_the_fork_while_the_event_loop_keeps_run
             time.sleep(0.001)
         return bytes(state)
 
-    computing = asyncio.create_task(computed_by_child(compute, timeout_s=60))
+    computing = asyncio.create_task(computed_by_child(compute))
     await asyncio.sleep(0)
     state[:] = b"changed"
     changed.touch()
@@ -48,13 +48,14 @@ async def test_a_child_that_times_out_is_killed_and_leaves_no_zombie(monkeypatch
         return forked[-1]
 
     monkeypatch.setattr(os, "fork", remember)
-    computing = asyncio.create_task(computed_by_child(lambda: time.sleep(60) or b"", timeout_s=0.1))
+    monkeypatch.setattr("raftbook.cluster.node.forked_child._LONGEST_SILENCE_S", 0.1)
+    computing = asyncio.create_task(computed_by_child(lambda: time.sleep(60) or b""))
     if is_cancelled:
         await asyncio.sleep(0)
         while computing.cancel():  # noqa: ASYNC110 (it is cancelled again wherever it waits)
             await asyncio.sleep(0)
     else:
-        with pytest.raises(NotReadyError, match=r"not finished after 0\.1 s"):
+        with pytest.raises(NotReadyError, match="does not go on"):
             await computing
     (pid,) = forked
     async with asyncio.timeout(20):
@@ -67,7 +68,7 @@ async def test_a_child_that_times_out_is_killed_and_leaves_no_zombie(monkeypatch
 async def test_a_child_has_garbage_collection_disabled_from_the_fork(monkeypatch):
     collects_at_fork, fork = [], os.fork
     monkeypatch.setattr(os, "fork", lambda: collects_at_fork.append(gc.isenabled()) or fork())
-    assert await computed_by_child(lambda: str(gc.isenabled()).encode(), timeout_s=60) == b"False"
+    assert await computed_by_child(lambda: str(gc.isenabled()).encode()) == b"False"
     assert (collects_at_fork, gc.isenabled()) == ([False], True)
 
 
@@ -76,7 +77,7 @@ async def test_a_failed_child_reports_its_error_without_secrets(capfd):
         raise ValueError("no such state: /v1/stream?token=hunter2")
 
     with pytest.raises(NotReadyError, match=r"exit code 1: ValueError: no such state: /v1/stream\?token=…$"):
-        await computed_by_child(fail, timeout_s=10)
+        await computed_by_child(fail)
     assert "ValueError: no such state: /v1/stream?token=…\n" in capfd.readouterr().err
 
 
@@ -89,7 +90,7 @@ async def test_a_child_ignores_termination_signals_meant_for_the_node(capfd, end
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(ending, lambda: None)  # As the node does; the child has the handler from it.
     try:
-        assert await computed_by_child(compute, timeout_s=10) == b"went on"
+        assert await computed_by_child(compute) == b"went on"
     finally:
         loop.remove_signal_handler(ending)
     assert capfd.readouterr().err == ""
@@ -98,27 +99,27 @@ async def test_a_child_ignores_termination_signals_meant_for_the_node(capfd, end
 async def test_forking_a_child_leaks_no_file_descriptor(monkeypatch):
     gc.collect()  # What an earlier test left may be closed by it.
     open_before = descriptors()
-    assert await computed_by_child(lambda: b"x", timeout_s=10) == b"x"
+    assert await computed_by_child(lambda: b"x") == b"x"
 
     def refuse() -> int:
         raise BlockingIOError("no more processes")
 
     monkeypatch.setattr(os, "fork", refuse)
     with pytest.raises(StorageError, match="no more processes"):
-        await computed_by_child(lambda: b"x", timeout_s=10)
+        await computed_by_child(lambda: b"x")
     assert descriptors() == open_before
 
 
 async def test_the_oom_killer_prefers_a_child_to_its_parent():
     needs_linux("oom_score_adj")
-    assert await computed_by_child(Path("/proc/self/oom_score_adj").read_bytes, timeout_s=60) == b"1000\n"
+    assert await computed_by_child(Path("/proc/self/oom_score_adj").read_bytes) == b"1000\n"
 
 
 @pytest.mark.parametrize(("kills", "words"), [(0, "by signal 9"), (2, "lack of memory"), (None, "lack of memory")])
 async def test_the_error_for_a_killed_child_says_that_it_was_killed(monkeypatch, kills, words):
     monkeypatch.setattr("raftbook.basics.child_processes._kills_for_memory", lambda: kills)
     with pytest.raises(NotReadyError, match=words):
-        await computed_by_child(lambda: os.kill(os.getpid(), signal.SIGKILL), timeout_s=60)
+        await computed_by_child(lambda: os.kill(os.getpid(), signal.SIGKILL))
 
 
 NODE = """

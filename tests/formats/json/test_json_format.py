@@ -481,7 +481,7 @@ def test_a_quantity_that_is_not_a_positive_number_is_refused(text, problem):
             "name",
             "name: 'the desk' is not valid; expected a string of 1 to 64",
         ),
-        (json.dumps(NEW_KEY | {"role": "root"}), "role", "unknown value 'root'; expected read, trade or admin"),
+        (json.dumps(NEW_KEY | {"role": "root"}), "role", "unknown value 'root'; expected read, trade, money or admin"),
         (
             '{"op":"add_node","node_id":"n4","peer_address":"n4","api_address":"n4:8101"}',
             "peer_address",
@@ -577,10 +577,10 @@ def test_a_quantity_that_is_not_a_positive_number_is_refused(text, problem):
         (
             '{"op":"uncros","symbol":"A"}',
             "op",
-            "op: .*expected one of new, cancel, .*, refund_question$",
+            "op: .*expected one of new, cancel, .*, waive_references$",
         ),
         ('{"op":"new","symbol":"A","quantity":' + "[" * 16_000, None, "nested too deeply|not valid JSON"),
-        ("[" * 10_000_000, None, "at most 16384 bytes"),
+        ("[" * 10_000_000, None, "at most 32768 bytes"),
     ],
 )
 def test_an_error_names_the_field_the_problem_and_what_is_expected(text, field, message):
@@ -669,7 +669,7 @@ def test_python_values_that_are_not_valid_amounts_are_refused(value):
 
 
 def test_the_size_of_a_command_is_limited():
-    with pytest.raises(InvalidCommandError, match="at most 16384 bytes"):
+    with pytest.raises(InvalidCommandError, match="at most 32768 bytes"):
         command_from_json(b'{"op":"tick"' + b" " * MAX_COMMAND_JSON_BYTES + b"}")
 
 

@@ -51,6 +51,10 @@ CHANGES = (
     [op("deposit", **CASH | {"asset": "GOLD"}, reference="d1")],
     [op("withdraw", **CASH, reference="d2")],
     [op("transfer", **CASH, reference="d3", to_account="bob")],
+    [op("hold", **CASH, reference="h1", to_account="bob"), op("hold", **CASH, reference="h2")],
+    [op("capture", account="alice", reference="h1")],
+    [op("release", account="alice", reference="h2"), op("waive_references")],
+    [op("transfer_list", account="bob", reference="l1", legs=[op("deposit", **CASH)])],
     [op("pay_dividend", asset="GOLD", paid_asset="USD", reference="d4", **PAID)],
     [op("correct_payment", asset="USD", to_account="alice", reference="d5", **PAID, **WHY)],
     [op("set_fees", symbol="RAIN", taker_fee="1")],
@@ -74,7 +78,7 @@ CHANGES = (
 READS = (
     *("instruments", "instruments/BETA/schedule", "questions", "assets", "keys", "fee-accounts", "money", "positions"),
     *("accounts", "accounts/alice", "balances?account=alice", "orders?account=alice", "book/ACME", "book/ACME?level=3"),
-    *("trades/ACME", "cluster"),
+    *("trades/ACME", "cluster", "holds"),
 )
 CHANNELS = (
     *({"channel": name, "symbol": "ACME"} for name in ("book", "l3", "trades")),

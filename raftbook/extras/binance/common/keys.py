@@ -99,7 +99,7 @@ class Signatures:
         if (
             record is None
             or record.revoked_at is not None
-            or record.role < role
+            or not record.role.includes(role)
             or len(record.accounts) != 1
             or record.accounts[0] == ALL_ACCOUNTS
         ):

@@ -7,8 +7,9 @@ from functools import partial
 from typing import Final, TypeVar
 
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.lookups import Query
+from raftbook.records.history.lookups import FindReferences, Query
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
+from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import result_of
 from raftbook.records.history.selection import items_of
@@ -45,6 +46,7 @@ class MemoryHistory:
         self._state = state
         self._open_store = open_store
         self._store: Store | None = None
+        self._references: ReferenceIndex | None = None
         self._index: int | None = None
         """The log index up to which the store has to catch up."""
         self._items: list[bytes] = []
@@ -68,6 +70,12 @@ class MemoryHistory:
 
     async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
         store = self._caught_up()
+        if isinstance(question, FindReferences):
+            index = self._references = self._references or ReferenceIndex(store, None, is_durable=False)
+            while (known := index.find(question)) is None:
+                index.step()
+            assert isinstance(known, kind)
+            return known
         reader = store.connect()
         try:
             found = answer_of(reader, question)
@@ -78,6 +86,8 @@ class MemoryHistory:
         return found
 
     def close(self) -> None:
+        if self._references is not None:
+            self._references.close()
         if self._store is not None:
             self._store.close()
 

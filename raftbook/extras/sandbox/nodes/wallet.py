@@ -98,7 +98,12 @@ def _transfers(call: Call, kind: TransferType) -> list[AnsweredTransfer]:
 
 def _transfer(one: AnsweredTransfer) -> Json:
     names = {"id": one.reference, "txId": one.reference, "coin": one.asset, "network": one.asset, "address": ""}
-    return {**names, "amount": _text(_decimal(Number(*one.amount))), "status": _STATUSES[one.op], "transferType": 1}
+    return {
+        **names,
+        "amount": _text(_decimal(Number(*one.amount or (0, 0)))),
+        "status": _STATUSES[one.op or TransferType.DEPOSIT],
+        "transferType": 1,
+    }
 
 
 async def _deposits(call: Call) -> list[Json]:

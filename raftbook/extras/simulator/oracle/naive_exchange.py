@@ -11,6 +11,7 @@ keeps everything in lists, which it searches linearly. It leaves out the text of
     naive_matching.py    matching, triggered stops and exit orders, auctions
     naive_records.py     orders, books, events and the public market data records
     naive_money.py       assets, balances, fees and transfers
+    naive_ledger.py      references, lists of transfers and holds, from level 9 on
     naive_contracts.py   positions and collateral in contracts
     naive_limits.py      account limits and their usage
     naive_members.py     API keys and nodes of the cluster
@@ -26,6 +27,7 @@ from typing import Any
 
 from raftbook.extras.simulator.oracle.naive_adjustments import NaiveAdjustments
 from raftbook.extras.simulator.oracle.naive_contracts import NaiveContract, width_of
+from raftbook.extras.simulator.oracle.naive_ledger import NaiveLedger
 from raftbook.extras.simulator.oracle.naive_matching import (
     auction_of,
     change_status,
@@ -83,6 +85,7 @@ from raftbook.vocabulary.events import (
     SessionRejection,
     SettlementEvent,
     Ticked,
+    WaiverEvent,
 )
 from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.records import AccountRecord, Instrument, UsageRecord
@@ -98,6 +101,7 @@ from raftbook.vocabulary.types import (
     Number,
     OrderStatus,
     Reason,
+    Role,
     TradingStatus,
 )
 
@@ -110,6 +114,7 @@ class NaiveExchange(FundedRecords):
     ) -> None:
         super().__init__(closed_orders_kept, feature_level)
         self.money = NaiveMoney(self)
+        self.ledger = NaiveLedger(self, self.money)
         self.adjustments = NaiveAdjustments(self)
         self.keys = NaiveKeys(self, most_keys)
         self.nodes = NaiveNodes(self)
@@ -160,6 +165,7 @@ class NaiveExchange(FundedRecords):
         """The next log time at which the exchange has work to do without a command, or None."""
         times = [order.expire_time for order in self.live()]
         times += [account.cancel_at for account in self.accounts.values()]
+        times += [hold.expire_time for hold in self.money.holds]
         times += self.sessions.forget_times().values()
         times += times_of_steps(self)
         has_work = self.money.unpaid() or any(book.is_behind for book in self.books.values())
@@ -190,6 +196,7 @@ class NaiveExchange(FundedRecords):
             run_queue(self, book)
         self._catch_up()
         self._end_left_over()
+        self.ledger.expire()
         self.sessions.forget_idle()
 
     def _catch_up(self) -> None:
@@ -290,6 +297,8 @@ class NaiveExchange(FundedRecords):
         fields_known = commands.field_counts(type(command), self.feature_level)[-1]
         if any(field is not None for field in command[fields_known:]):
             return commands.Malformed("wrong number of fields for this command type")
+        if self.feature_level < 9 and getattr(command, "role", None) is Role.MONEY:
+            return commands.Malformed("role is none of the numbers that version 1 knows")
         if self.feature_level < 7:
             if isinstance(command, commands.AddQuestion) and not all(
                 map(SYMBOL_PATTERN.fullmatch, command.answers or [""])
@@ -309,13 +318,7 @@ class NaiveExchange(FundedRecords):
         # Orders and transfers check `not_after` after their duplicate check, so a late resend gets the first answer.
         if not isinstance(
             command,
-            NewOrder
-            | NewList
-            | ReplaceOrder
-            | commands.Deposit
-            | commands.Withdraw
-            | commands.Transfer
-            | commands.Malformed,
+            NewOrder | NewList | ReplaceOrder | commands.MoneyCommand | commands.Malformed,
         ):
             self._refuse_late(command)
         match command:
@@ -345,10 +348,20 @@ class NaiveExchange(FundedRecords):
                 self.nodes.remove(command)
             case commands.AddAsset():
                 self.money.add_asset(command)
-            case commands.Deposit() | commands.Withdraw() | commands.Transfer():
-                if not self.money.is_repeated(command):
-                    self._refuse_late(command)
-                    self.money.transfer(command)
+            case commands.Capture() | commands.Release():
+                self.ledger.end(command)
+            case commands.WaiveReferences():
+                self.tell(WaiverEvent, EventKind.REFERENCES_WAIVED)
+            case commands.Deposit() | commands.Withdraw() | commands.Transfer() if self.feature_level < 9:
+                self._transfer_before_ledger(command)
+            case (
+                commands.Deposit()
+                | commands.Withdraw()
+                | commands.Transfer()
+                | commands.Hold()
+                | commands.TransferList()
+            ):
+                self.ledger.pay(command)
             case commands.SetFees():
                 self.money.set_fees(self._running(command.symbol), command)
             case commands.SetCredit():
@@ -362,14 +375,19 @@ class NaiveExchange(FundedRecords):
                 self._change_account(command.account, cancel_at=cancel_at if command.timeout_s else None)
             case commands.SetAccountLimits():
                 self._set_account_limits(command)
-            case commands.Malformed():
-                raise RefusedError(Reason.MALFORMED)
             case _:
                 self._change_instrument(command)
         return None
 
+    def _transfer_before_ledger(self, command: commands.Deposit | commands.Withdraw | commands.Transfer) -> None:
+        if not self.money.is_repeated(command):
+            self._refuse_late(command)
+            self.money.transfer(command)
+
     def _change_instrument(self, command: Command) -> None:
         match command:
+            case commands.Malformed():
+                raise RefusedError(Reason.MALFORMED)
             case commands.AddInstrument():
                 self._add_instrument(command)
             case commands.SetStatus():
@@ -419,6 +437,8 @@ class NaiveExchange(FundedRecords):
             if self.sessions.asked is not None:
                 order = self.sessions.named_order(command)
             symbol = None if order is None else order.command.symbol
+        if isinstance(command, commands.Capture | commands.Release):
+            command = command._replace(hold=self.ledger.hold_named_by(command))
         self.tell_of(
             symbol if symbol in self.books else None,
             Rejection,
@@ -657,6 +677,8 @@ class NaiveExchange(FundedRecords):
             self.closed.sort(key=lambda order: order.order_id)
         if self.feature_level == 3 < command.level:
             self.money.leave_level_3()
+        if self.feature_level < 9 <= command.level:
+            self.ledger.begin()
         leaves_level_5 = self.feature_level == 5 < command.level
         self.feature_level = max(self.feature_level, command.level)
         if leaves_level_5:

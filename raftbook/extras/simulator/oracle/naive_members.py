@@ -25,7 +25,7 @@ class NaiveKeys:
             refuse_unless(not same, Reason.KEY_EXISTS)
         if command.role is Role.ADMIN:
             refuse_unless(command.accounts == ("*",), Reason.INVALID_KEY)
-        if command.role is Role.TRADE:
+        if command.role in (Role.TRADE, Role.MONEY):
             refuse_unless(len(command.accounts) > 0, Reason.INVALID_KEY)
         if len(self.keys) == self._most_keys:
             revoked = [(key.revoked_at, place) for place, key in enumerate(self.keys) if key.revoked_at is not None]

@@ -21,7 +21,7 @@ from raftbook.extras.simulator.oracle.naive_records import (
 )
 from raftbook.vocabulary.commands import AddAsset, Deposit, SetCredit, SetFees, Transfer, Withdraw
 from raftbook.vocabulary.events import AccountEvent, AssetEvent, FeesEvent, PositionEvent, TransferEvent
-from raftbook.vocabulary.records import AssetRecord, BalanceRecord, PositionRecord
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord, HoldRecord, Leg, PositionRecord
 from raftbook.vocabulary.types import EventKind, FeeAsset, Number, Reason, TransferType
 
 NS_PER_30_DAYS: Final = 30 * 24 * 60 * 60 * 10**9
@@ -49,9 +49,11 @@ class NaiveMoney:
         self.assets: dict[str, int] = {}
         self.balances: Counter[tuple[str, str]] = Counter()
         self._credit_limits: Counter[tuple[str, str]] = Counter()
-        self._came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
+        self.came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
         self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (symbol, account) -> (maker fee, taker fee).
-        self._transfers: list[_Answered] = []  # The oldest first.
+        self.transfers: list[_Answered] = []  # The oldest first.
+        self.holds: list[HoldRecord] = []  # The open ones.
+        self.paid_assets: set[str] = set()  # Those that have had a payment or a hold, from level 9 on.
         self.contracts: dict[str, NaiveContract] = {}
         self.settled: list[NaiveContract] = []  # In order of settlement.
         self.has_adjusted = False  # Set by the first correction, dividend or refund; only these create debts.
@@ -59,7 +61,10 @@ class NaiveMoney:
     # What an account has.
 
     def _held(self, account: str, asset: str) -> int:
-        return self._holds(self._records.live(account))[asset]
+        return self._holds(self._records.live(account))[asset] + self._set_aside(account, asset)
+
+    def _set_aside(self, account: str, asset: str) -> int:
+        return sum(hold.amount.mantissa for hold in self.holds if (hold.account, hold.asset) == (account, asset))
 
     def free(self, account: str, asset: str) -> int:
         key = (account, asset)
@@ -205,8 +210,9 @@ class NaiveMoney:
             refuse_unless(self.contracts[symbol].position_fits(account, here), Reason.OUT_OF_RANGE)
         else:
             refuse_unless(all(self._needs(order) <= LARGEST for order in orders), Reason.INSUFFICIENT_FUNDS)
-        for asset, amount in self._holds(kept + orders).items():
+        for asset, of_orders in self._holds(kept + orders).items():
             key = (account, asset or "")
+            amount = of_orders + self._set_aside(*key)
             is_covered = amount <= self.balances[key] + self._credit_limits[key]
             refuse_unless(is_covered or amount <= self._held(*key), Reason.INSUFFICIENT_FUNDS)
         if self.has_adjusted:
@@ -313,7 +319,8 @@ class NaiveMoney:
         return [
             *(asset for instrument in instruments for asset in (instrument.base_asset, instrument.quote_asset)),
             *(balance.asset for balance in self.told_balances()),
-            *(command.asset for command, _, reason in self._transfers if reason is None),
+            *(command.asset for command, _, reason in self.transfers if reason is None),
+            *self.paid_assets,
         ]
 
     def units(self, asset: str, number: Number) -> int:
@@ -326,11 +333,11 @@ class NaiveMoney:
         """Refuses to add `more` if the asset's balances, credit limits and debts together would overflow 64 bits."""
         credit = sum(limit for (_, other), limit in self._credit_limits.items() if other == asset)
         owed = sum(debt for (_, other), debt in self.debts().items() if other == asset)
-        refuse_unless(self._came_in[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
+        refuse_unless(self.came_in[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
 
     def refuse_too_much_debt(self, asset: str, more: int) -> None:
         self._refuse_too_much(asset, more)
-        self._refuse_too_much(asset, more - self._came_in[asset])
+        self._refuse_too_much(asset, more - self.came_in[asset])
 
     def is_repeated(self, command: Deposit | Withdraw | Transfer) -> bool:
         """Returns whether the command repeats an accepted transfer. A repeat of a refused one is refused again."""
@@ -344,7 +351,7 @@ class NaiveMoney:
         return False
 
     def _known_transfers(self, account: str) -> list[_Answered]:
-        found = [known for known in self._transfers if known[0].account == account]
+        found = [known for known in self.transfers if known[0].account == account]
         if self._records.feature_level >= 4:
             return found
         kept = self._records.closed_orders_kept
@@ -354,44 +361,48 @@ class NaiveMoney:
         return self._records.time > known[1] + NS_PER_30_DAYS
 
     def leave_level_3(self) -> None:
-        accounts = sorted({known[0].account for known in self._transfers})
-        self._transfers = [known for account in accounts for known in self._known_transfers(account)]
-        self._transfers.sort(key=lambda known: known[1])
+        accounts = sorted({known[0].account for known in self.transfers})
+        self.transfers = [known for account in accounts for known in self._known_transfers(account)]
+        self.transfers.sort(key=lambda known: known[1])
 
     def transfer(self, command: Deposit | Withdraw | Transfer) -> None:
         most = 50 * self._records.closed_orders_kept
-        if self._records.feature_level >= 4 and len(self._transfers) >= most:
-            refuse_unless(self._is_old(self._transfers[0]), Reason.TOO_MANY_TRANSFERS)
-            del self._transfers[0]
-            if len(self._transfers) >= most and self._is_old(self._transfers[0]):
-                del self._transfers[0]
+        if self._records.feature_level >= 4 and len(self.transfers) >= most:
+            refuse_unless(self._is_old(self.transfers[0]), Reason.TOO_MANY_TRANSFERS)
+            del self.transfers[0]
+            if len(self.transfers) >= most and self._is_old(self.transfers[0]):
+                del self.transfers[0]
         reason = None
         try:
-            self._move(command)
+            self.move(leg_of(command))
         except RefusedError as refused:
             reason = refused.reason
             raise
         finally:
-            self._transfers.append((command, self._records.time, reason))
+            self.transfers.append((command, self._records.time, reason))
         self._tell_transfer(command, duplicate=False)
 
-    def _move(self, command: Deposit | Withdraw | Transfer) -> None:
-        account, asset = command.account, command.asset
-        amount = self.units(asset, command.amount)
-        if isinstance(command, Deposit):
+    def move(self, leg: Leg, *, is_held: bool = False) -> None:
+        op, account, asset, number, to_account = leg
+        amount = self.units(asset, number)
+        if op is TransferType.DEPOSIT:
             self._refuse_too_much(asset, amount)
-            self._came_in[asset] += amount
+            self.came_in[asset] += amount
             self.balances[account, asset] += amount
             return
+        if not is_held:
+            self.refuse_unless_free(account, asset, amount)
+        if to_account is None and self._records.feature_level >= 7:
+            refuse_unless(amount - self.came_in[asset] <= LARGEST, Reason.OUT_OF_RANGE)
+        self.balances[account, asset] -= amount
+        if to_account is None:
+            self.came_in[asset] -= amount
+        else:
+            self.balances[to_account, asset] += amount
+
+    def refuse_unless_free(self, account: str, asset: str, amount: int) -> None:
         refuse_unless(all(debtor != account for debtor, _ in self.debts()), Reason.INSUFFICIENT_FUNDS)
         refuse_unless(amount <= self.free(account, asset), Reason.INSUFFICIENT_FUNDS)
-        if not isinstance(command, Transfer) and self._records.feature_level >= 7:
-            refuse_unless(amount - self._came_in[asset] <= LARGEST, Reason.OUT_OF_RANGE)
-        self.balances[account, asset] -= amount
-        if isinstance(command, Transfer):
-            self.balances[command.to_account, asset] += amount
-        else:
-            self._came_in[asset] -= amount
 
     def _tell_transfer(self, command: Deposit | Withdraw | Transfer, *, duplicate: bool) -> None:
         """Emits the event of a transfer. Its amount has the asset's decimals, however the command wrote it."""
@@ -430,6 +441,11 @@ class NaiveMoney:
             self._own_fees[instrument.symbol, account] = fees
         told = self.fees_of(book, account or "") or fees
         self._records.tell_of(instrument.symbol, FeesEvent, EventKind.FEES_CHANGED, *told, account)
+
+
+def leg_of(command: Deposit | Withdraw | Transfer) -> Leg:
+    to_account = command.to_account if isinstance(command, Transfer) else None
+    return Leg(_TYPES[type(command)], command.account, command.asset, command.amount, to_account)
 
 
 def _fees(maker: NaiveOrder, of_maker: int, taker: NaiveOrder, of_taker: int) -> tuple[int, int]:

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from raftbook.engine import Event, Exchange, Execution, Rejection
 from raftbook.errors import TapeError
 from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
+from raftbook.extras.simulator.world.payments import wrong_payments
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror
@@ -26,7 +27,7 @@ from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import COMMANDS, SESSION_COMMANDS, Entry, LoggedCommand, Run, SessionRequest
 from raftbook.vocabulary.events import LevelEvent, TradeBroken
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import NO_ORIGIN, TAPE_LEVEL
+from raftbook.vocabulary.types import NO_ORIGIN, TAPE_LEVEL, TRANSFER_LIMIT_LEVEL
 
 _OPS: Final[dict[type, str]] = {kind: op for op, kind in (*COMMANDS.items(), *SESSION_COMMANDS.items())}
 PAUSED_STOPS: Final = "trade_broken: stops are paused"
@@ -67,6 +68,7 @@ def replay(
     executions: dict[tuple[str, int], Execution] = {}
     commands: Counter[str] = Counter()
     events: Counter[str] = Counter()
+    paid: list[tuple[Event, ...]] = []
     mirror: Mirror | None = None
     for index, (_, raw_entry, voters, cluster_id) in sorted(log.items()):
         if raw_entry is None:
@@ -81,6 +83,8 @@ def replay(
             if seen is None or _without_words(seen) != serial:
                 raise InvariantError(f"serial execution has another result at {index}\nseen: {seen}\nserial: {serial}")
             executions[seen.origin, seen.sequence] = seen
+            if state.exchange.feature_level >= TRANSFER_LIMIT_LEVEL:
+                paid.append(seen.events)
             events.update(map(_name, seen.events))
             broken = [naive.books[one.symbol] for one in seen.events if isinstance(one, TradeBroken)]
             events.update(PAUSED_STOPS for book in broken if any(stop.is_paused for stop in book.untriggered))
@@ -88,6 +92,8 @@ def replay(
         mirror = followed(mirror, state.exchange, applied)
         same = digests.get(index, state.chain_digest) == state.chain_digest
         require(same, f"the nodes had another digest at {index} than the log gives")
+    for fault in wrong_payments(paid):
+        raise InvariantError(fault)
     for answer in answers:
         result = executions.get((answer.origin, answer.sequence))
         if answer != result:
@@ -158,5 +164,6 @@ def _compare(exchange: Exchange, naive: NaiveExchange) -> None:
     for account in sorted({*exchange.registry.accounts, *exchange.registry.limits.own}):
         require(exchange.usage(account) == naive.usage(account), "serial execution ends with other limits or usage")
     require(exchange.balances() == naive.money.told_balances(), "serial execution ends with other balances")
+    require(sorted(exchange.holds()) == sorted(naive.money.holds), "serial execution ends with other holds")
     require(sorted(exchange.positions()) == naive.money.told_positions(), "serial execution ends with other positions")
     require(exchange.adjustments.records == naive.adjustments.records, "serial execution ends with other adjustments")

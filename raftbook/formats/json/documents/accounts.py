@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal, NotRequired, TypedDict
 
-from raftbook.formats.json.documents.records import Balance, Event, Order, Position, SideName
+from raftbook.formats.json.documents.records import Balance, Event, Hold, Order, Position, SideName
 from raftbook.formats.json.documents.values import (
     DecimalText,
     Origin,
@@ -34,6 +34,7 @@ class Report(TypedDict):
     the path that returns the final report. `origin` and `origin_sequence` are null if the command was not valid and so
     was not submitted. With `duplicate`, the same command had already been executed; `order` is its order as it is now.
     The report of a `new_list` that was executed has `orders` in place of `order`. Every other report has `order`.
+    The report of a `hold`, a `capture` or a `release` has the `hold` as it stands, if there is one.
     A `warning` says why the command may not be what was meant, for example since nobody has used its account.
     With `omitted`, the command had more than 50,000 events. The report has the first of them, and those that close it.
     Only a copy of a stamped command can be `skipped`: it did nothing, and does not tell what became of the command.
@@ -46,6 +47,7 @@ class Report(TypedDict):
     timestamp: NotRequired[Time]
     order: NotRequired[Order | None]
     orders: NotRequired[list[Order]]
+    hold: NotRequired[Hold]
     events: list[Event]
     reason: NotRequired[ReportReasonWord]
     detail: NotRequired[str]

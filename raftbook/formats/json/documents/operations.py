@@ -28,6 +28,7 @@ ClusterReason = Literal[
     "history_fails",
     "history_gaps",
     "history_filling",
+    "payments_refused",
     "wrong_clock",
     "different_settings",
     "different_releases",

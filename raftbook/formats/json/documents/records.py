@@ -42,7 +42,9 @@ OrderStatusName: TypeAlias = Literal["open", "filled", "canceled", "rejected", "
 
 TradingStatusName: TypeAlias = Literal["trading", "halted", "closed", "auction", "ended"]
 
-RoleName: TypeAlias = Literal["read", "trade", "admin"]
+RoleName: TypeAlias = Literal["read", "trade", "money", "admin"]
+
+HoldStatusName: TypeAlias = Literal["open", "captured", "released", "expired"]
 
 EventName: TypeAlias = Literal[
     "order_accepted",
@@ -100,6 +102,9 @@ EventName: TypeAlias = Literal[
     "money_moved",
     "trade_broken",
     "question_edited",
+    "hold_changed",
+    "hold_rejected",
+    "references_waived",
 ]
 
 
@@ -314,7 +319,7 @@ class Asset(TypedDict):
 
 
 class Balance(TypedDict):
-    """What an account has of an asset. `held` is for its orders. `free` is balance + credit_limit - held."""
+    """An account's amount of an asset. `held` is for its orders and holds. `free` is balance + credit_limit - held."""
 
     account: str
     asset: str
@@ -366,6 +371,34 @@ class Adjustment(TypedDict):
     taker_order_id: NotRequired[int]
     trade_log_index: NotRequired[int]
     trade_time: NotRequired[int]
+
+
+class Hold(TypedDict):
+    """Money of `account` that is set aside. A capture pays it to `to_account`, or withdraws it if there is none.
+
+    A hold that has ended has `ended_at`. If it was captured, it has the `captured_amount`, and the rest is free again.
+    """
+
+    account: str
+    reference: str
+    asset: str
+    amount: str
+    status: HoldStatusName
+    created_at: int
+    to_account: NotRequired[str]
+    expire_time: NotRequired[int]
+    captured_amount: NotRequired[str]
+    ended_at: NotRequired[int]
+
+
+class Leg(TypedDict):
+    """One deposit, withdrawal or transfer of a list. Only a transfer has a `to_account`."""
+
+    op: str
+    account: str
+    asset: str
+    amount: str
+    to_account: NotRequired[str]
 
 
 class ClusterNode(TypedDict):
@@ -544,6 +577,11 @@ class Event(TypedDict, total=False):
     amount: str
     reference: str
     to_account: str
+    list_account: str
+    leg: int
+    leg_count: int
+    captured: bool
+    legs: list[Leg]
     cancel_at: int
     credit_limit: str
     allowance: int
@@ -600,3 +638,4 @@ class Event(TypedDict, total=False):
     dividend_asset: str
     last_price: str
     last_trade_id: int
+    hold: Hold

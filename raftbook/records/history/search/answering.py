@@ -18,6 +18,7 @@ from raftbook.records.history.lookups import (
     FindItems,
     FindLastTrades,
     FindLedger,
+    FindReferences,
     FindRoom,
     FindStretch,
     FindWindows,
@@ -35,6 +36,7 @@ from raftbook.records.history.store import Reader
 
 
 def answer(reader: Reader, question: Query) -> Steps[object]:
+    assert not isinstance(question, FindReferences), "the index of references answers it"
     match question:
         case Find():
             steps: Steps[object] = find_page(reader, question)

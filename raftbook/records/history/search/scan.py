@@ -56,7 +56,7 @@ def block_range(connection: Connection, question: Find) -> HistoryBlocks:
 
 def _wanted(question: Find) -> Wanted:
     names = (ANYBODY,) if question.accounts is None else question.accounts
-    if question.what == "transfers":
+    if question.what in ("transfers", "holds"):
         return Wanted(names, None, (TRANSFERS,))
     classes = {"lists": [LISTS], "settlements": [PAYOUTS]}.get(question.what, [TRADES, SETTLED])
     if question.what == "orders":
@@ -103,6 +103,8 @@ def needles_of(question: Find) -> list[bytes] | None:
     """Returns byte strings to search for before decoding: an item that contains none of them cannot match."""
     # An OrderFilled item also passes this filter if the fill before it matches, since it has that fill's order id,
     # account and symbol.
+    if question.reference is not None:
+        return [encode_plain(question.reference)]
     values = _names(question) if question.order_id is None else (question.order_id,)
     return None if values is None else [*map(encode_plain, values)]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftbook.records.history.items import Place, decode_fill_correction, place_of
+from raftbook.records.history.items import Place, decode_fill_correction, decode_transfer, place_of
 from raftbook.records.history.ledger import lines_in
 from raftbook.records.history.lookups import Find, FindStretch, FoundItem, Stretch
 from raftbook.records.history.search.copies import first_place_after, page_of_items
@@ -12,10 +12,10 @@ from raftbook.records.history.search.filters import FILTERS
 from raftbook.records.history.search.orders import with_acceptances
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import Reader
-from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
+from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import kind_of, of_kind
 
-_KINDS: Final = ("trades", "fills", "orders", "transfers", "settlements")
+_KINDS: Final = ("trades", "fills", "orders", "transfers", "holds", "settlements")
 _MAX_ENDS_PER_TRADE: Final = 2
 
 
@@ -35,6 +35,8 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
         trades = [place for place in range(-_MAX_ENDS_PER_TRADE, 0) if kind_of(items[place]) == TRADE]
         if trades:
             through, items = place_of(items[trades[-1]]).log_index - 1, items[: trades[-1]]
+        elif kind_of(items[-1]) == TRANSFERRED and (last_leg := decode_transfer(items[-1])).leg != last_leg.leg_count:
+            items = items[: -(last_leg.leg or 0)] or items  # A list of transfers moves to the next page as a whole.
         begun = sum(place_of(item).log_index > through for item in items)
         cursor = through + 1, begun + (passed if through < first else 0)
     found: dict[str, list[FoundItem]] = {}

@@ -16,7 +16,7 @@ from raftbook.formats.json.answers import (
     described,
     struct_of,
 )
-from raftbook.formats.json.documents import ClusterNode, Digest, Fill, IndexedDigest, LedgerLine, Report
+from raftbook.formats.json.documents import ClusterNode, Digest, Fill, Hold, IndexedDigest, LedgerLine, Report
 from raftbook.vocabulary.fields import Account, Count, Index, Time, without_none
 
 
@@ -118,6 +118,7 @@ class HistoryRows(TypedDict):
     fills: list[Fill]
     orders: list[EndedOrder]
     transfers: list[TransferDone]
+    holds: list[Hold]
     settlements: list[PositionSettled]
     ledger: list[LedgerLine]
     corrected_trades: NotRequired[list[int]]

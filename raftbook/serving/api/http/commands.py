@@ -40,13 +40,14 @@ from raftbook.serving.service.report_warnings import ReportWarnings
 from raftbook.serving.service.stamping import with_refusals
 from raftbook.serving.service.wrong_names import checked_cancel
 from raftbook.vocabulary import execution
-from raftbook.vocabulary.commands import COMMANDS, OF_NEW_ORDERS, OF_TRADERS
+from raftbook.vocabulary.commands import COMMANDS, OF_NEW_ORDERS, TABLE
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import Role
 
 _Route = tuple[str, str, *tuple[Parameter, ...]]
 """The method, the path, and the parameters of the query."""
 
+_ROLES: Final = {row.op: row.role for row in TABLE}
 _NEW: Final = {"symbol": "ACME", "account": "alice", "client_order_id": "a1", "side": "buy", "price": "100.25"}
 
 
@@ -70,7 +71,7 @@ def _endpoints(command: str, tag: str, description: str, *routes: _Route, exampl
                 problem_codes.NEW_ORDERS if not is_one or COMMANDS[command] in OF_NEW_ORDERS else {},
                 problem_codes.WITH_BODY,
             ),
-            role=Role.ADMIN if is_one and COMMANDS[command] not in OF_TRADERS else Role.TRADE,
+            role=_ROLES[command] if is_one else Role.TRADE,
             # A join token is valid only at /v1/commands, since a joining node submits commands nowhere else.
             is_for_joining=not is_one,
             has_log_index=True,
@@ -370,6 +371,56 @@ COMMAND_ENDPOINTS: Final = (
         example={"account": "alice", "to_account": "bob", "asset": "USD", "amount": "5.00", "reference": "t1"},
     ),
     *_endpoints(
+        "transfer_list",
+        "Accounts",
+        """Runs 1 to 100 deposits, withdrawals and transfers in their order, all or none. A refusal names the leg.
+
+        Send a list again with the same `reference` if its answer was lost. It counts once.""",
+        ("POST", "/v1/transfer-lists"),
+        example={
+            "account": "alice",
+            "reference": "order-17",
+            "legs": [
+                {"op": "transfer", "asset": "USD", "amount": "9.50", "to_account": "bob"},
+                {"op": "transfer", "asset": "USD", "amount": "0.50", "to_account": "fees"},
+            ],
+        },
+    ),
+    *_endpoints(
+        "hold",
+        "Accounts",
+        """Sets money aside until it is captured or released, or until `expire_time`. The report has the `hold`.
+
+        Send a hold again with the same `reference` and terms if its answer was lost. It counts once.""",
+        ("POST", "/v1/holds"),
+        example={"account": "alice", "asset": "USD", "amount": "5.00", "reference": "deal-7", "to_account": "bob"},
+    ),
+    *_endpoints(
+        "capture",
+        "Accounts",
+        """Pays a hold to its `to_account`, or withdraws it if there is none. A smaller `amount` frees the rest.
+
+        A repeat counts once. After `hold_ended`, the `status` of the report's `hold` says what has happened.""",
+        ("POST", "/v1/holds/capture"),
+        example={"account": "alice", "reference": "deal-7"},
+    ),
+    *_endpoints(
+        "release",
+        "Accounts",
+        "Ends a hold, and frees its money. A repeat counts once, also after the hold has expired.",
+        ("POST", "/v1/holds/release"),
+        example={"account": "alice", "reference": "deal-7"},
+    ),
+    *_endpoints(
+        "waive_references",
+        "History",
+        """Lets payments go on, though no node's history has all those of the last 30 days.
+
+        A repeat of a lost payment then pays again.""",
+        ("POST", "/v1/history/waive-references"),
+        example={},
+    ),
+    *_endpoints(
         "set_credit",
         "Accounts",
         "Sets how far the balance of an account may fall below zero in one asset.",
@@ -379,7 +430,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "set_account_status",
         "Accounts",
-        "Blocks an account, or lets it trade again. `blocked` also cancels all its orders.",
+        "Blocks an account, or unblocks it. `blocked` cancels all its orders, and lets no money leave it.",
         ("PATCH", "/v1/accounts/{account}"),
         example={"status": "blocked"},
     ),

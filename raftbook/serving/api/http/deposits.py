@@ -83,6 +83,8 @@ class Deposits:
         for one in islice(reversed(transfers_of(self._service.reads.state) or ()), LARGEST_COPY):
             if one is self._newest:
                 return True
+            if one.asset is None or one.amount is None:
+                return False  # Only the history knows what a list or a hold has moved.
             if one.reason is None:
                 amount = fine_units(*one.amount)
                 self._later[one.account][one.asset] += amount if one.op is TransferType.DEPOSIT else -amount

@@ -9,8 +9,9 @@ from typing import Any, Final, Literal
 from msgspec import Raw, structs
 from starlette.requests import Request
 
+from raftbook.basics.references import stored_reference
 from raftbook.errors import ProblemError
-from raftbook.formats.json import Json, decimal_text, documents, trade_to_json
+from raftbook.formats.json import Json, decimal_text, documents, record_to_json, trade_to_json
 from raftbook.formats.json.answers import PositionSettled, TransferDone
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
@@ -18,7 +19,7 @@ from raftbook.queries.markets import all_corrected, is_corrected, result_of, was
 from raftbook.queries.venue import instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.items import Place, decode_payout, ended_order_of, trade_id_of
+from raftbook.records.history.items import Place, decode_hold, decode_payout, ended_order_of, trade_id_of
 from raftbook.records.history.ledger import Line
 from raftbook.records.history.lookups import (
     CLOSES,
@@ -58,7 +59,8 @@ from raftbook.serving.service.order_pasts import holdings_of
 from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
 from raftbook.vocabulary.events import Trade
-from raftbook.vocabulary.types import MAX_INTEGER, Cause, Side
+from raftbook.vocabulary.fields import pattern_of
+from raftbook.vocabulary.types import LONG_REFERENCE_PATTERN, MAX_INTEGER, Cause, Side
 
 CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
 COMPLETE_HEADER: Final = "Raftbook-Complete-From"
@@ -96,9 +98,14 @@ _ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the 
 _CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
 _CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
 OF_ACCOUNT: Final = ACCOUNT._replace(description="The account. It may be left out if the key is for only one.")
+REFERENCE: Final = Parameter(
+    "reference",
+    {"type": "string", "pattern": pattern_of(LONG_REFERENCE_PATTERN.pattern)},
+    "Only those with this reference of `account`.",
+)
 STRETCH_ITEMS: Final = 4_096
 _TAG: Final = "History"
-_What = Literal["trades", "fills", "orders", "transfers", "settlements"]
+_What = Literal["trades", "fills", "orders", "transfers", "holds", "settlements"]
 
 
 async def answer_from_history(
@@ -111,8 +118,22 @@ async def answer_from_history(
     """Returns one page of history items that match `conditions` and the request's `symbol`, `order_id` and PAGE."""
     question = _question(query, what, **conditions)
     log_index = await _settle_page(service, query, question)
+    if question.reference is not None and question.accounts is not None:
+        since, until = await service.times_of_reference(question.accounts[0], question.reference, query["wait_s"])
+        question = structs.replace(
+            question, from_time=max(since, question.from_time), to_time=min(until, question.to_time)
+        )
     page = await service.reads.history.ask(question, Page, timeout_s=query["wait_s"])
     return HttpAnswer(Items(page.answers, write), log_index, headers=_headers_of(page))
+
+
+def of_reference(query: Query, accounts: tuple[str, ...] | None) -> str | None:
+    """Returns the request's `reference` as it is stored, or None."""
+    if query["reference"] is None:
+        return None
+    if accounts is None or len(accounts) != 1:
+        malformed("account", "missing; a reference belongs to one account, so name it")
+    return stored_reference(query["reference"])
 
 
 def _question(query: Query, what: _What, **conditions: Any) -> Find:
@@ -174,6 +195,10 @@ def _event_document(answer: FoundItem) -> Raw:
     return Raw(event_text(answer.item, {}))
 
 
+def hold_document(answer: FoundItem) -> Json:
+    return record_to_json(decode_hold(answer.item).hold)
+
+
 def _result_text(reads: Reads, symbol: str) -> str | None:
     price = result_of(reads.state, symbol)
     return None if price is None else price_text(price, instruments_of(reads.state)[symbol])
@@ -232,14 +257,22 @@ class HistoryHandlers(Handlers):
         quote = instruments_of(self._reads.state)[trade.symbol].quote_asset
         return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
 
-    @read_endpoint("/v1/transfers", list[TransferDone], query=(ACCOUNT, *PAGE), tag=_TAG, headers=HEADERS)
+    @read_endpoint("/v1/transfers", list[TransferDone], query=(ACCOUNT, REFERENCE, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_transfers(self, request: Request, query: Query) -> HttpAnswer:
         """Money that came to accounts, left them, or moved between them.
 
         Without `account`, the answer has the transfers of all accounts that the caller's key is for.
+        With `reference`, it has that payment: a transfer, the legs of a list, or the capture of a hold.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(self._service, query, "transfers", _event_document, accounts=accounts)
+        return await answer_from_history(
+            self._service,
+            query,
+            "transfers",
+            _event_document,
+            accounts=accounts,
+            reference=of_reference(query, accounts),
+        )
 
     @read_endpoint("/v1/settlements", list[PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_settlements(self, request: Request, query: Query) -> HttpAnswer:
@@ -276,8 +309,9 @@ class HistoryHandlers(Handlers):
     async def list_rows(self, request: Request, query: Query) -> HttpAnswer:
         """All rows of the next stretch of the log, for programs that keep a copy, such as `raftbook history follow`.
 
-        A stretch has at most 4,096 trades, ended orders, transfers and settlements together. A trade is in the same
-        stretch as its fills and its ledger lines. The rows are those of the accounts that the caller's key is for.
+        A stretch has at most 4,096 trades, ended orders, transfers, ended holds and settlements together. A trade is
+        in the same stretch as its fills and its ledger lines, and a list of transfers is never split. The rows are
+        those of the accounts that the caller's key is for.
         A node refuses the cursor of a history that is not its own, such as that of a cluster before a restore.
         """
         caller, reads = caller_of(request.scope), self._reads
@@ -297,6 +331,7 @@ class HistoryHandlers(Handlers):
             "fills": partial(fill_document, reads=reads),
             "orders": partial(ended_order_document, reads=reads),
             "transfers": _event_document,
+            "holds": hold_document,
             "settlements": partial(_settlement_document, reads=reads),
         }
         given = {"accounts": accounts, "timestamp": stretch.timestamp, "resumes_at": stretch.resumes_at}

@@ -35,6 +35,7 @@ from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.node import Node
 from raftbook.serving.service.on_node import NodeExchangeService
+from raftbook.serving.service.reference_search import obstacle_to_payments
 
 CONDITION_PATH: Final = "/condition"
 """A path that only peers request, through signed/relay.py. The answer is a Condition as a JSON object."""
@@ -116,14 +117,15 @@ class NeedHandlers(Handlers):
             return None
 
     async def _condition(self, wait_s: float) -> Condition:
-        node_service, gaps, filling, fills_disk = self._node_service, None, None, None
+        node_service, gaps, filling, fills_disk, payment_refusal = self._node_service, None, None, None, None
         if node_service.status().history_fault is None:
             # If the history is not ready, `gaps` stays None, which /v1/needs reports as unknown.
-            with suppress(NotReadyError):
+            with suppress(NotReadyError, BusyError):
                 extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
                 filling, fills_disk = await self._history_filling(wait_s)
                 # /v1/needs shows only the first gap. A second one only signals that there are more.
                 gaps = [(gap.after + 1, gap.up_to) for gap in extent.gaps[:2]]
+                payment_refusal = await obstacle_to_payments(node_service, wait_s)
         status, tls = node_service.status(), node_service.tls
         reserve_bytes, prefers_trading = (
             node_service.config.limits.storage_reserve_bytes,
@@ -149,6 +151,7 @@ class NeedHandlers(Handlers):
             order_refusal=node_service.submissions.order_refusal or None,
             prefers_trading=prefers_trading,
             disk_advice=node_service.disk_advice or None,
+            payment_refusal=payment_refusal,
         )
 
     async def _history_filling(self, wait_s: float) -> tuple[str | None, bool]:

@@ -23,7 +23,7 @@ from raftbook.serving.api.routes import api_with
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import CancelAll
 from raftbook.vocabulary.types import Role
-from tests.support.api_keys import KeyAuth, headers_for
+from tests.support.api_keys import KeyAuth, creation_of, headers_for, key_of
 from tests.support.keyed_venue import (
     ADMIN,
     ALICE,
@@ -38,6 +38,7 @@ from tests.support.sample_orders import order
 
 # --- Every route and every role --------------------------------------------------------------------------------------
 
+MONEY = key_of(Role.MONEY, "money001")
 NEEDED = {
     "GET /": None,
     "GET /admin": None,
@@ -65,6 +66,8 @@ NEEDED = {
     "GET /v1/fills": Role.READ,
     "GET /v1/fix/sessions": Role.READ,
     "GET /v1/history": Role.READ,
+    "GET /v1/holds": Role.READ,
+    "GET /v1/ended-holds": Role.READ,
     "GET /v1/instruments": Role.READ,
     "GET /v1/instruments/{symbol}/payout": Role.READ,
     "GET /v1/instruments/{symbol}/schedule": Role.READ,
@@ -98,6 +101,13 @@ NEEDED = {
     "POST /v1/commands": Role.TRADE,
     "POST /v1/order-lists": Role.TRADE,
     "POST /v1/orders": Role.TRADE,
+    "POST /v1/deposits": Role.MONEY,
+    "POST /v1/holds": Role.MONEY,
+    "POST /v1/holds/capture": Role.MONEY,
+    "POST /v1/holds/release": Role.MONEY,
+    "POST /v1/transfer-lists": Role.MONEY,
+    "POST /v1/transfers": Role.MONEY,
+    "POST /v1/withdrawals": Role.MONEY,
     "DELETE /v1/cluster/nodes/{node_id}": Role.ADMIN,
     "DELETE /v1/fix/sessions/{sender}/{target}": Role.ADMIN,
     "DELETE /v1/keys/{key_id}": Role.ADMIN,
@@ -130,7 +140,7 @@ NEEDED = {
     "POST /v1/cluster/nodes": Role.ADMIN,
     "POST /v1/cluster/nodes/{node_id}/promote": Role.ADMIN,
     "POST /v1/account-limits": Role.ADMIN,
-    "POST /v1/deposits": Role.ADMIN,
+    "POST /v1/history/waive-references": Role.ADMIN,
     "POST /v1/fix/sessions/{sender}/{target}/end": Role.ADMIN,
     "POST /v1/fix/sessions/{sender}/{target}/reset": Role.ADMIN,
     "POST /v1/instruments": Role.ADMIN,
@@ -141,8 +151,6 @@ NEEDED = {
     "POST /v1/instruments/{symbol}/settle": Role.ADMIN,
     "POST /v1/keys": Role.ADMIN,
     "POST /v1/roster": Role.ADMIN,
-    "POST /v1/transfers": Role.ADMIN,
-    "POST /v1/withdrawals": Role.ADMIN,
 }
 """The role that each route needs; None: open. A new route has its line here."""
 
@@ -174,10 +182,11 @@ async def test_every_route_is_in_the_table_of_required_roles(venue):
 @pytest.mark.sweep
 @pytest.mark.parametrize(
     ("key", "role"),
-    [(None, None), (READER, Role.READ), (ALICE, Role.TRADE), (ADMIN, Role.ADMIN)],
-    ids=["nobody", "read", "trade", "admin"],
+    [(None, None), (READER, Role.READ), (ALICE, Role.TRADE), (MONEY, Role.MONEY), (ADMIN, Role.ADMIN)],
+    ids=["nobody", "read", "trade", "money", "admin"],
 )
 async def test_a_route_serves_only_keys_with_the_required_role(venue, key, role):
+    await venue.submit(creation_of(MONEY, "*"))
     # The status of a MemoryNode is not all that OpenAPI says.
     async with venue.unchecked_client(key) as client:
         for route in routes_of(venue.app):
@@ -190,7 +199,7 @@ async def test_a_route_serves_only_keys_with_the_required_role(venue, key, role)
             needed = NEEDED[route]
             if needed is not None and role is None:
                 assert_refused(response, 401, "unauthenticated")
-            elif needed is not None and role < needed:
+            elif needed is not None and not role.includes(needed):
                 assert_refused(response, 403, "forbidden")
                 assert "but this request needs a" in response.json()["detail"]
             elif path.startswith(("/v1/orders", "/v1/accounts")) and role is Role.READ:

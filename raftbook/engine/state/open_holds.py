@@ -1,0 +1,52 @@
+# Compiled with mypyc.
+"""The holds that have not ended."""
+
+from __future__ import annotations
+
+from typing import final
+
+from sortedcontainers import SortedList
+
+from raftbook.vocabulary.records import HoldRecord
+
+
+@final
+class OpenHolds:
+    """`by_account` has the open holds by account and reference, oldest first. They are never forgotten."""
+
+    __slots__ = ("_expiries", "by_account", "next_expiry")
+
+    def __init__(self) -> None:
+        self.by_account: dict[str, dict[str, HoldRecord]] = {}
+        self._expiries = SortedList()
+        self.next_expiry: int | None = None
+
+    def get(self, account: str, reference: str) -> HoldRecord | None:
+        own = self.by_account.get(account)
+        return None if own is None else own.get(reference)
+
+    def add(self, hold: HoldRecord) -> None:
+        self.by_account.setdefault(hold.account, {})[hold.reference] = hold
+        if hold.expire_time is not None:
+            self._expiries.add((hold.expire_time, hold.account, hold.reference))
+            self.next_expiry = self._expiries[0][0]
+
+    def remove(self, hold: HoldRecord) -> None:
+        own = self.by_account[hold.account]
+        del own[hold.reference]
+        if not own:
+            del self.by_account[hold.account]
+        if hold.expire_time is not None:
+            self._expiries.remove((hold.expire_time, hold.account, hold.reference))
+            self.next_expiry = self._expiries[0][0] if self._expiries else None
+
+    def due(self, time: int) -> HoldRecord | None:
+        """The first hold that expires by `time`, or None. A tie goes to the lower account, and then reference."""
+        if self.next_expiry is None or self.next_expiry > time:
+            return None
+        _, account, reference = self._expiries[0]
+        return self.by_account[account][reference]
+
+    def records(self) -> list[HoldRecord]:
+        """All open holds, sorted by account, and then oldest first."""
+        return [hold for account in sorted(self.by_account) for hold in self.by_account[account].values()]

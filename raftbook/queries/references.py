@@ -1,0 +1,39 @@
+"""Queries about the references of payments, and about holds."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from raftbook.engine.references import index_to_search, takes_new
+from raftbook.queries import State
+from raftbook.vocabulary.records import HoldRecord
+
+
+def wanted_index(state: State, now: int) -> int | None:
+    """The log index that a search of the history should reach, or None if payments need no search."""
+    return index_to_search(state.exchange, now)
+
+
+def search_is_enough(state: State, searched_index: int, now: int) -> bool:
+    return takes_new(state.exchange, searched_index, now)
+
+
+def waived_index_of(state: State) -> int:
+    return state.exchange.funds.waived_index
+
+
+def is_known(state: State, account: str, reference: str) -> bool:
+    """Whether the exchange can answer for this reference without a search."""
+    return state.exchange.funds.known(account, reference) is not None
+
+
+def paid_at(state: State, account: str, reference: str) -> int | None:
+    """The log time of the accepted payment or the ended hold with this reference, if the exchange still knows it."""
+    own = state.exchange.funds.transfers.get(account)
+    known = None if own is None else own.get(reference)
+    return None if known is None or known.reason is not None else known.time
+
+
+def open_holds_of(state: State) -> Mapping[str, Mapping[str, HoldRecord]]:
+    """The open holds by account and reference. This is not a copy."""
+    return state.exchange.funds.holds.by_account

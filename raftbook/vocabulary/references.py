@@ -1,0 +1,30 @@
+# Compiled with mypyc.
+"""The digests by which the engine and the history know the terms of a payment.
+
+A history keeps only the digest of an old payment. The log has such digests, so they never change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from hashlib import blake2b
+
+from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.records import HoldRecord, Leg
+from raftbook.vocabulary.types import Number, TransferType
+
+
+def _digest(*terms: object) -> int:
+    return int.from_bytes(blake2b(encode_plain(terms), digest_size=8).digest()) >> 1
+
+
+def terms_of_transfer(op: TransferType, asset: str, amount: Number, to_account: str | None) -> int:
+    return _digest(op, asset, amount.in_lowest_terms(), to_account)
+
+
+def terms_of_list(legs: Iterable[Leg]) -> int:
+    return _digest([(leg.op, leg.account, leg.asset, leg.amount.in_lowest_terms(), leg.to_account) for leg in legs])
+
+
+def terms_of_hold(hold: HoldRecord) -> int:
+    return _digest("hold", hold.asset, hold.amount.in_lowest_terms(), hold.to_account, hold.expire_time)
