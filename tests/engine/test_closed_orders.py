@@ -11,7 +11,7 @@ import pytest
 from raftbook.engine import Entry, Exchange, RaiseLevel, ReplaceOrder, Run, Side, TimeInForce
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.engine.state.registry import IDLE_ACCOUNTS
-from raftbook.vocabulary.types import Number
+from raftbook.vocabulary.types import DAY_NS, Number
 from tests.engine.exchanges import ACME, backed_exchange, limit
 from tests.engine.side_by_side import SideBySide
 
@@ -50,6 +50,51 @@ def test_closed_orders_above_the_retention_limit_are_evicted_gradually_after_an_
     both.apply(0, [ioc("new", "n2")])
     both.apply(0, [ioc("new", "n3")])
     assert len(known(both)) == KEPT_IN_ALL
+
+
+class TestTheTable:
+    """With `closed_orders_kept=1`, the queue and the table have 50 places each, and an account keeps its latest 10."""
+
+    @pytest.fixture
+    def both(self):
+        both = SideBySide(closed_orders_kept=1)
+        both.apply(0, [RaiseLevel(9), ACME])
+        return both
+
+    @staticmethod
+    def flush(both, now, name):
+        both.apply(now, [ioc("busy", f"{name}{number}") for number in range(KEPT_IN_ALL)])
+
+    def test_a_busy_account_does_not_erase_the_latest_orders_of_another_for_a_day(self, both):
+        both.apply(0, [ioc("quiet", f"q{number}") for number in range(12)])
+        self.flush(both, 5, "b")
+        both.restore()
+        assert known(both).count("quiet") == 10
+        assert both.apply(5 + DAY_NS, [ioc("quiet", "q2")])[0].events[0].duplicate
+        both.apply(6 + DAY_NS, [])
+        assert "quiet" not in known(both)
+
+    def test_a_full_table_takes_from_the_account_with_the_most(self, both):
+        both.apply(0, [ioc("first"), *(ioc("many", f"m{number}") for number in range(10))])
+        both.apply(0, [ioc(f"a{number}") for number in range(KEPT_IN_ALL - 4)])
+        self.flush(both, 0, "b")
+        both.restore()
+        assert (known(both).count("first"), known(both).count("many")) == (1, 3)
+        assert both.exchange.order_by_client_id("many", "m7") is not None
+
+    def test_an_account_keeps_its_latest_100(self):
+        both = SideBySide(closed_orders_kept=10)
+        both.apply(0, [RaiseLevel(9), ACME, *(ioc("quiet", f"q{number}") for number in range(101))])
+        both.apply(0, [ioc("busy", f"b{number}") for number in range(10 * KEPT_IN_ALL)])
+        assert known(both).count("quiet") == 100
+
+
+def test_an_order_remembers_its_last_16_replaces_with_an_id():
+    both = SideBySide(closed_orders_kept=1)
+    moves = [ReplaceOrder("ann", None, "a1", Number(50 + n, 0), None, replace_id=f"r{n}") for n in range(17)]
+    both.apply(0, [RaiseLevel(9), ACME, limit("ann", "a1", Side.BUY, 90, 5), *moves])
+    both.restore()
+    assert [answer.events[0].duplicate for answer in both.apply(0, [moves[1], moves[0]])] == [True, False]
 
 
 def test_remembered_rejections_have_a_limit_across_all_accounts():

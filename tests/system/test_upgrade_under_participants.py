@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import sys
+import time
 from contextlib import AsyncExitStack
+from random import Random
 
 import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.engine import Entry, Exchange, NewList, Run
+from tests.engine.exit_flow import ExitFlow
 from tests.support.earlier_release import LAST_RELEASE, install_earlier_release
 from tests.system.system_cluster import DEADLINE_S
 from tests.system.test_rolling_upgrade import UpgradedCluster
 
 pytestmark = pytest.mark.long
 
+NEW_FIELDS = ("legacy_rules", "replace_id")
 TRADER = """
 import select, sys, raftbook
 
@@ -81,3 +86,45 @@ async def test_during_an_upgrade_no_trader_sees_an_error_and_no_order_is_duplica
                 book = await client.book("ACME", consistency="linearizable")
             assert [int(quantity) for _, quantity in book["bids"]] == counts
         assert await cluster.terminate("old", "new") == {"old": 0, "new": 0}
+
+
+async def test_an_instance_of_the_last_release_confirms_a_venue_that_rises_to_the_newest_level(tmp_path):
+    release = await asyncio.to_thread(install_earlier_release, tmp_path / "release", LAST_RELEASE)
+    flow, twin = ExitFlow(Random(1)), Exchange()
+    with UpgradedCluster(tmp_path / "nodes", release, None, LimitsConfig()) as cluster:
+        leader = await cluster.start_and_elect()
+        url = cluster.start_instance("old")
+        await cluster.wait_for_instance(url, deadline_s=DEADLINE_S)
+        for node_id in (*cluster.others(leader), leader):
+            cluster.upgraded.add(node_id)
+            await cluster.restart(node_id)
+        async with RaftbookClient(cluster.url(leader)) as node, RaftbookClient(url, timeout_s=DEADLINE_S) as instance:
+            reports, sequence = [], 1
+            for index in range(1, 600):
+                # The flow needs an exchange to look at. This twin has other times, so it differs a little.
+                commands = flow.commands(twin) if index > 1 else flow.begin()
+                twin.apply(index, Entry(flow.now, (Run("n", sequence, tuple(commands)),)))
+                sequence += len(commands)
+                # The old instance does not know the new fields, or the new level.
+                is_new = index == 1 or any(getattr(one, name, None) for one in commands for name in NEW_FIELDS)
+                sent = [on_the_clock(command, flow.now) for command in commands]
+                reports += await (node if is_new else instance).submit_many(sent, wait_s=60)
+            events = [event for report in reports for event in report["events"]]
+            assert {"oco", "ioc"} <= {event["reason"] for event in events if event["event"] == "order_restated"}
+            async with asyncio.timeout(DEADLINE_S):
+                status = {"unconfirmed_blocks": 1}
+                while status["unconfirmed_blocks"]:
+                    await asyncio.sleep(0.1)
+                    status = (await instance.get("/v1/instance")).document
+            assert (status["status"], status["unchecked"]) == ("confirmed", [])
+            assert status["found_fills"] > 0
+        assert await cluster.terminate("old") == {"old": 0}
+
+
+def on_the_clock(command, now):
+    """Moves the flow's times to the present. Each of its nanoseconds becomes 10 ms."""
+    if isinstance(command, NewList):
+        return command._replace(orders=tuple(on_the_clock(order, now) for order in command.orders), not_after=None)
+    if getattr(command, "expire_time", None) is not None:
+        command = command._replace(expire_time=time.time_ns() + (command.expire_time - now) * 10**7)
+    return command._replace(not_after=None)

@@ -12,7 +12,9 @@ from raftbook.records.history.lookups import Find, FindAcceptances
 from raftbook.records.history.selection import order_id_in
 from raftbook.records.history.store import Store
 from raftbook.serving.service.list_pasts import find_lists, known_lists
-from raftbook.vocabulary.types import OrderStatus, Reason
+from raftbook.serving.service.order_pasts import changes_of
+from raftbook.vocabulary.commands import ReplaceOrder
+from raftbook.vocabulary.types import Number, OrderStatus, Reason
 from tests.engine.script_commands import parse_command
 from tests.records.history.money_market import money_market
 from tests.records.history.test_questions import fills_of, order_of, pages, trade_of
@@ -67,6 +69,20 @@ def test_an_order_accepted_during_a_history_gap_has_a_correct_or_unknown_accepta
     times = {order_id: time for order_id, time in acceptances(played).items() if time <= played.told[end].timestamp}
     for true, found in zip(times.values(), answered(store, FindAcceptances((*times,))).times, strict=True):
         assert found in ((true,) if true <= before or true > after else (true, 0) if true <= within else (0,))
+
+
+async def test_the_history_has_each_lowering_of_a_stop_and_no_copy_of_a_replace():
+    node = MemoryNode()
+    for line in (
+        "instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1",
+        "alice oco ACME id=p [sell 5 @ 110, sell 5 stop=90]",
+        "bob buy 2 ACME @ 110 id=b",
+    ):
+        node.execute(parse_command(line))
+    move = ReplaceOrder("alice", 2, None, None, None, stop_price=Number(91, 0), replace_id="r")
+    node.execute(move, move)
+    changes = (await changes_of(node, [2]))[2]
+    assert [(one.kind.label, one.order.quantity) for one in changes] == [("order_restated", 3), ("order_replaced", 3)]
 
 
 async def test_an_order_list_is_read_from_the_history_after_its_orders_are_evicted_from_memory():

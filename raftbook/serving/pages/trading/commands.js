@@ -276,7 +276,9 @@ function exitsText({ orders = [] }) {
   /** @type {Record<string, string>} */
   const words = { inactive: "starts when it is filled", open: "is in the book", untriggered: "is waiting" };
   /** @param {V1.Order} exit */
-  const told = (exit) => ` The ${exit.order_type === "stop" ? "stop loss" : "take profit"} ${words[exit.status] ?? `is ${exit.status}`}.`;
+  const share = (exit) => (isOpen(exit) && orders[0].status === "canceled" ? `, for ${exit.leaves_quantity}` : "");
+  /** @param {V1.Order} exit */
+  const told = (exit) => ` The ${exit.order_type === "stop" ? "stop loss" : "take profit"} ${words[exit.status] ?? `is ${exit.status}`}${share(exit)}.`;
   return orders.slice(1).map(told).join("");
 }
 
