@@ -85,7 +85,7 @@ def names_another_order(report: Report, document: Mapping[str, object]) -> bool:
         return True
     for field in ("client_order_id", "client_list_id", "account", "order_id"):
         # Compare only values of the same type. The node converts others, such as a number given as a name.
-        if (given := document.get(field)) != (named := order.get(field)) and type(given) is type(named):
+        if field in document and (own := document[field]) != order.get(field) and type(own) is type(order.get(field)):
             return True
     return False
 

@@ -20,10 +20,11 @@ AccountLike: TypeAlias = IdLike | UnsetType
 ID_NAMES: Final = frozenset(
     {"account", "to_account", "from_account", "fee_account", "client_order_id", "client_list_id", "reference"}
 )
+_TEXT: Final = frozenset({str})
 
 
 def with_text_ids(fields: Mapping[str, object]) -> Mapping[str, object]:
-    for name, value in fields.items():
+    for name, value in () if _TEXT.issuperset(map(type, fields.values())) else fields.items():
         if type(value) is not str and _names_id(name):
             return {name: id_text(value) if _names_id(name) else value for name, value in fields.items()}
     return fields

@@ -70,9 +70,9 @@ class Window:
         """Halves the window after status 429."""
         self.size = max(MIN_WINDOW, min(self.size, under_way) / 2)
 
-    def widen(self) -> None:
-        """Counts a report. The window grows by a quarter in each round trip."""
-        self.size = min(self.size + 0.25, self._limit)
+    def widen(self, reports: float = 1) -> None:
+        """Counts reports. The window grows by a quarter in each round trip."""
+        self.size = min(self.size + reports / 4, self._limit)
 
     def reset(self) -> None:
         self.size = self._limit
