@@ -31,8 +31,10 @@ from raftbook.vocabulary.commands import (
     OF_TRADERS,
     AddInstrument,
     CancelOrder,
+    Capture,
     Command,
     NewOrder,
+    Release,
     ReplaceOrder,
 )
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
@@ -146,7 +148,9 @@ def _default(command: type[Command], field: Field) -> object:
     # These options are optional: --file may supply the order, and the API key may supply the account.
     if command in _OF_ONE_ORDER or (command in OF_TRADERS and field.name == "account"):
         return None
-    # `reference` is never required, since submission.py generates one if the user gives none.
+    if command in (Capture, Release) and field.name == "reference":
+        return _NEEDED
+    # A new `reference` is never required, since submission.py generates one if the user gives none.
     is_needed = not field.is_optional and field.name not in ("reference", *command._field_defaults)
     return _NEEDED if is_needed else None
 

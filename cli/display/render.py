@@ -121,13 +121,14 @@ _WORDS: Final = {
     "timeout_s": "after {} s",
     "requested_status": "to {}",
     "status": "{}",
+    "captured_amount": "{}",
     "cancel_at": "(all orders are canceled at {} UTC)",
     "reason": "({})",
     "duplicate": "(duplicate: {})",
     "line": "on line {}",
 }
 """How the fields of an event are written, in this order."""
-_OF_ACCOUNTS: Final = ("transfer", "fees", "account")
+_OF_ACCOUNTS: Final = ("transfer", "hold", "fees", "account")
 """The prefixes of the names of events about accounts."""
 
 
@@ -159,6 +160,8 @@ def event_line(event: Json) -> str:
         return f"{place}limits of {limits_words(event)}"
     if (words := _venue_words(event)) is not None:
         return f"{place}{kind} {event['symbol']}: {words}"
+    if event.get("event") == "hold_changed":
+        event, kind = {**event, **event["hold"]}, "hold"
     told = {name: event.get(name) for name in _WORDS}
     if not kind.startswith(_OF_ACCOUNTS):
         told["account"] = None

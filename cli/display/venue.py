@@ -35,6 +35,27 @@ POSITIONS: Final = (
     Column("value", "value", right=True, rank=2),
     Column("profit", "profit", right=True, rank=1),
 )
+HOLDS: Final = (
+    Column("account", "account"),
+    Column("reference", "reference"),
+    Column("amount", "amount", right=True),
+    Column("asset", "asset"),
+    Column("status", "status"),
+    Column("captured", "captured_amount", right=True, rare=True),
+    Column("to", "to_account", rank=1, rare=True),
+    Column("expires (UTC)", "expire_time", rank=2, rare=True),
+    Column("since (UTC)", "created_at", rank=3),
+)
+TRANSFERS: Final = (
+    Column("time (UTC)", "timestamp", rank=3),
+    Column("what", "op"),
+    Column("account", "account"),
+    Column("amount", "amount", right=True),
+    Column("asset", "asset"),
+    Column("to", "to_account", rare=True),
+    Column("reference", "reference", rank=1),
+    Column("leg", "leg", right=True, rank=2, rare=True),
+)
 MONEY: Final = (
     Column("asset", "asset"),
     Column("deposits less withdrawals", "net_deposits", right=True),

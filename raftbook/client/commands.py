@@ -16,6 +16,7 @@ from raftbook.client.arguments import (
     TimeLike,
     account_field,
     given,
+    is_lazy,
     named,
     new_order,
     number_text,
@@ -477,6 +478,49 @@ class Commands(Connected):
         command = _transfer("transfer", account, asset, amount, reference)
         return await self.submit({**command, **texts(to_account=to_account)})
 
+    async def transfer_list(
+        self, account: IdLike, legs: Iterable[Mapping[str, object]], *, reference: IdLike
+    ) -> Report:
+        """Runs 1 to 100 deposits, withdrawals and transfers in their order, all or none.
+
+        A leg is like `{"op": "transfer", "asset": "USD", "amount": 5, "to_account": "bob"}`. Its `account` defaults to
+        that of the list. The same `reference` counts once.
+        """
+        rows = [*legs] if is_lazy(legs) else legs
+        return await self.submit({"op": "transfer_list", **texts(account=account, reference=reference), "legs": rows})
+
+    async def hold(
+        self,
+        account: IdLike,
+        asset: str,
+        amount: NumberLike,
+        *,
+        reference: IdLike,
+        to_account: AccountLike = UNSET,
+        expire_time: TimeLike | None = None,
+    ) -> Report:
+        """Sets money aside until `capture` or `release`. The same `reference` counts once.
+
+        A capture pays it to `to_account`, or withdraws it if that is left out. The venue releases it at `expire_time`.
+        The report has the `hold`.
+        """
+        payee = {} if to_account is UNSET else texts(to_account=to_account)
+        command = _transfer("hold", account, asset, amount, reference)
+        return await self.submit({**command, **payee, **named(expire_time=expire_time)})
+
+    async def capture(
+        self, account: IdLike, *, reference: IdLike, amount: NumberLike | msgspec.UnsetType = UNSET
+    ) -> Report:
+        """Makes the payment that a hold has announced. A smaller `amount` frees the rest. A repeat counts once."""
+        if amount is None:
+            raise TypeError("amount: got None, so nothing was sent; give an amount, or leave it out to capture all")
+        part = {} if amount is UNSET else {"amount": amount}
+        return await self.submit({"op": "capture", **texts(account=account, reference=reference), **part})
+
+    async def release(self, account: IdLike, *, reference: IdLike) -> Report:
+        """Ends a hold, and frees its money. A repeat counts once, also after the hold has expired."""
+        return await self.submit({"op": "release", **texts(account=account, reference=reference)})
+
     async def set_fees(
         self,
         symbol: str,
@@ -500,7 +544,7 @@ class Commands(Connected):
         return await self.submit({"op": "set_credit", **names, "credit_limit": credit_limit})
 
     async def set_account_status(self, account: IdLike, status: str) -> Report:
-        """Blocks an account ("blocked"), or lets it trade again ("active"). Blocking cancels all its orders."""
+        """Blocks an account ("blocked"), or unblocks it ("active"). A block cancels its orders, and no money leaves."""
         return await self.submit({"op": "set_account_status", **texts(account=account, status=status)})
 
     async def set_account_limits(

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
 
 import msgspec
-from msgspec import UNSET
+from msgspec import UNSET, UnsetType
 
 from raftbook.client import paging
 from raftbook.client.arguments import (
@@ -24,6 +24,7 @@ from raftbook.client.arguments import (
     number_text,
     path_of_order,
     quoted,
+    texts,
     times,
 )
 from raftbook.client.connection import READ_WAIT_S, Connected
@@ -64,6 +65,7 @@ if TYPE_CHECKING:
         Event,
         Fill,
         FixSession,
+        Hold,
         Instrument,
         LedgerLine,
         Need,
@@ -89,7 +91,7 @@ DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """The most rows that a node returns for each side of a book, by market data level."""
 DRY_RUN_WAIT_S: Final = 120.0
 DRY_RUN_ROWS: Final = 1_000_000
-_ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "ledger": "LedgerLine"}
+_ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "ledger": "LedgerLine", "holds": "Hold"}
 
 
 class Reads(Connected):
@@ -318,9 +320,56 @@ class Reads(Connected):
         ask = partial(self._connection.read, "/v1/settlements", **names, **period)
         return table_of("Event", await paging.history_rows(ask, read, limit, cursor))
 
+    async def transfers(
+        self,
+        *,
+        account: AccountLike = UNSET,
+        reference: IdLike | UnsetType = UNSET,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        limit: Limit = None,
+        cursor: str | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Event]:
+        """Returns deposits, withdrawals and transfers, newest first. Each is an event `transferred`.
+
+        With `reference`, it returns that payment of the account: a transfer, the legs of a list, or a hold's capture.
+        The times, `limit` and `cursor` are as in `fills`.
+        """
+        period = times(from_time=from_time, to_time=to_time)
+        ask = partial(self._connection.read, "/v1/transfers", **self._payment(account, reference), **period)
+        return table_of("Event", await paging.history_rows(ask, read, limit, cursor))
+
+    async def holds(
+        self,
+        *,
+        account: AccountLike = UNSET,
+        reference: IdLike | UnsetType = UNSET,
+        limit: Limit = None,
+        cursor: str | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Hold]:
+        """Returns the open holds, sorted by account and reference. `limit` and `cursor` are as in `fills`.
+
+        With `reference`, it returns that hold, even if it has ended. `history("holds")` has all ended ones.
+        """
+        names = self._payment(account, reference)
+        if reference is UNSET:
+            ask = partial(self._connection.read, "/v1/holds", **names)
+            return table_of("Hold", await paging.rows(ask, read, limit, cursor))
+        answer = await self._connection.read("/v1/holds", read, **names)
+        if found := documents_of(answer, "Hold"):
+            return found
+        ask = partial(self._connection.read, "/v1/ended-holds", **names)
+        return table_of("Hold", await paging.history_rows(ask, {"at_least": answer.log_index}, limit, cursor))
+
+    def _payment(self, account: AccountLike, reference: IdLike | UnsetType) -> dict[str, str]:
+        named = {} if reference is UNSET else texts(reference=reference)
+        return given(account=self._connection.account(account)) | named
+
     async def history(
         self,
-        what: Literal["fills", "orders", "trades", "transfers", "ledger", "settlements"],
+        what: Literal["fills", "orders", "trades", "transfers", "holds", "ledger", "settlements"],
         *,
         account: AccountLike = UNSET,
         symbol: str | None = None,
@@ -328,7 +377,7 @@ class Reads(Connected):
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
     ) -> AsyncIterator[Table[Any]]:
-        """Yields pages of the whole history, oldest first. The `orders` are those that have ended.
+        """Yields pages of the whole history, oldest first. The `orders` and `holds` are those that have ended.
 
         `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if
         something may be missing.
@@ -336,7 +385,8 @@ class Reads(Connected):
         name = None if what == "trades" and account is UNSET else self._connection.account(account)
         names = given(account=name, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
-        ask = partial(self._connection.read, f"/v1/{what}", **names, **period, sort="oldest")
+        path = "/v1/ended-holds" if what == "holds" else f"/v1/{what}"
+        ask = partial(self._connection.read, path, **names, **period, sort="oldest")
         async for page in paging.pages(ask, {}):
             yield table_of(_ROW_TYPES.get(what, "Event"), page)
 

@@ -315,3 +315,14 @@ async def test_after_an_earlier_outage_the_page_leaves_a_killed_node_at_once(pag
     assert tried[0] != used
     await page.locator("#connection[data-phase=live]").wait_for()
     pages.complaints[:] = [one for one in pages.complaints if "status of 503" not in one]
+
+
+async def test_the_operator_sees_an_open_hold_and_can_release_it(venue: str, page: Page):
+    hold = {"op": "hold", "account": "saver", "asset": "USD", "amount": "4", "reference": "<b>deal</b>"}
+    enter(venue, deposit("saver", "10", "s"), hold)
+    await open_with_key(page, f"{venue}/admin#money", "operator")
+    shown = row(page, "hold saver <b>deal</b>")
+    await expect(shown).to_contain_text("saver<b>deal</b>4")
+    await press(shown, "Release")
+    await press(page.get_by_role("dialog"), "Release")
+    await expect(shown).to_have_count(0)

@@ -64,6 +64,13 @@ AT_A_NODE = {
     "deposit": ("100", "USD", "--account", "carol"),
     "transfer": ("40", "USD", "--account", "carol", "--to", "dave"),
     "withdraw": ("60", "USD", "--account", "carol"),
+    "transfer-list": ("deposit 2 USD", "carol transfer 1 USD to dave", "--account", "carol"),
+    "hold": ("1", "USD", "--account", "carol", "--reference", "h1"),
+    "holds": (),
+    "capture": ("--account", "carol", "--reference", "h1"),
+    "release": ("--account", "alice", "--reference", "open"),
+    "transfers": ("--account", "carol", "--reference", "h1"),
+    "history waive-references": (),
     "balances": (),
     "fills": ("--account", "default"),
     "settlements": (),
@@ -171,7 +178,8 @@ def printed_json(words, arguments, **variables):
 def test_commands_that_need_a_node_print_valid_json(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "lines").write_text(LINE)
-    with served_node(*MONEY, signs=True) as url:
+    hold = {"op": "hold", "account": "alice", "asset": "USD", "amount": "1", "reference": "open"}
+    with served_node(*MONEY, hold, signs=True) as url:
         for words, arguments in AT_A_NODE.items():
             printed_json(words, arguments, RAFTBOOK_URL=url)
 

@@ -89,3 +89,19 @@ async def test_a_view_is_stale_until_its_balances_and_positions_reflect_a_new_fi
             assert all([(await anext(views)).is_stale for _ in range(20)])
         view = await current(views)
         assert_money_equals_reads(view, await client.balances(), await client.positions())
+
+
+async def test_holds_and_lists_work_through_an_instance_and_its_watch_shows_them(venue, admin):
+    client, watcher = (await venue.instance("operator", ADMIN)).client, (await venue.instance()).client
+    legs = [{"op": "transfer", "account": "ben", "asset": "USD", "amount": 5, "to_account": "alice"}]
+    async with aclosing(watcher.watch(money=True, wait_s=0.1)) as views:
+        assert (await client.hold("alice", "USD", 9, reference="h"))["hold"]["status"] == "open"
+        assert (await client.transfer_list("carl", legs, reference="l"))["status"] == "accepted"
+        assert [hold["reference"] for hold in await client.holds(account="alice")] == ["h"]
+        for held in ("9.0000", "0.0000"):
+            await asyncio.sleep(1)
+            balance = (await current(views)).balances[1]
+            assert (balance["balance"], balance["held"]) == ("1000000005.0000", held)
+            await client.release("alice", reference="h")
+    assert [hold["status"] for hold in await client.holds(account="alice", reference="h")] == ["released"]
+    assert len(await client.transfers(account="carl", reference="l")) == 1

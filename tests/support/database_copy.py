@@ -24,8 +24,23 @@ def _exact(what, rows):
     )
 
 
+def as_version_3(database):
+    """Makes the copy one that releases 0.8.0 to 0.14.0 wrote."""
+    added = ("list_account", "leg", "captured")
+    if isinstance(database, sqlite3.Connection):
+        ((view,),) = database.execute("SELECT sql FROM sqlite_master WHERE name = 'transfers_numeric'")
+        database.execute("DROP VIEW holds_numeric")
+        database.execute("DROP VIEW transfers_numeric")
+        database.execute(view.replace("".join(f', "{name}" AS "{name}"' for name in added), ""))
+    database.execute("DROP TABLE holds")
+    for column in added:
+        database.execute(f"ALTER TABLE transfers DROP COLUMN {column}")
+    database.execute("UPDATE raftbook_position SET version = 3")
+
+
 def as_version_2(database):
     """Makes the copy one that releases 0.5.0 to 0.7.0 wrote."""
+    as_version_3(database)
     for table in ("fills", "settlements"):
         if isinstance(database, sqlite3.Connection):
             ((view,),) = database.execute(f"SELECT sql FROM sqlite_master WHERE name = '{table}_numeric'")

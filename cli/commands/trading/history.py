@@ -1,4 +1,4 @@
-"""`raftbook fills`, `raftbook settlements`, `raftbook history export` and `raftbook history follow`."""
+"""`raftbook fills`, `raftbook settlements`, `raftbook transfers` and `raftbook history …`."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import typer
 from cli.common import options
 from cli.common.access import Access, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
+from cli.common.submission import submits
 from cli.display.errors import WrongUsageError, tell, tell_gap
 from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import FILLS, SETTLEMENTS
@@ -22,19 +23,22 @@ from cli.display.spreadsheet import (
     FILL_COLUMNS,
     SETTLEMENT_COLUMNS,
     STANDARD_OUTPUT,
+    TRANSFER_COLUMNS,
     Format,
     exporter_for,
     format_of,
     print_rows,
 )
 from cli.display.tables import FittingTable, Json
+from cli.display.venue import TRANSFERS
+from raftbook.vocabulary.commands import WaiveReferences
 
 if TYPE_CHECKING:
     from raftbook.client.tables import Table
 
 app = typer.Typer()
 history_app = typer.Typer(
-    help="Copy what happened to a file or a database: trades, fills, ended orders, transfers, ledgers, settlements.",
+    help="Copy what happened to a file or a database: trades, fills, orders, transfers, holds, ledgers, settlements.",
     no_args_is_help=True,
 )
 
@@ -146,6 +150,47 @@ def settlements(
     print_result(found, output, table, partial(print_rows, SETTLEMENT_COLUMNS))
 
 
+@app.command()
+@options.grouped
+def transfers(
+    *,
+    account: OfAccount = None,
+    reference: str | None = options.text("--reference", "REFERENCE", "Only the account's payment with this reference."),
+    from_time: Since = None,
+    to_time: Until = None,
+    limit: int | None = options.number_or_all("--limit", _LIMIT),
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists deposits, withdrawals and transfers, or looks one up by its reference. The newest comes first."""
+    names: dict[str, Any] = {"account": options.or_unset(account), "reference": options.or_unset(reference)}
+    period: dict[str, Any] = {"from_time": from_time, "to_time": to_time, "limit": _rows_for(limit, output)}
+    found = read_table(
+        access, lambda client: of_account(client, account, client.transfers(**names, **period, **read._asdict()))
+    )
+    _tell_empty_period(from_time, to_time)
+    _tell_latest(found, limit)
+    print_result(found, output, partial(FittingTable, "transfers", TRANSFERS), partial(print_rows, TRANSFER_COLUMNS))
+
+
+async def _risk_of_waiver(_fields: Json, _client: object) -> str:
+    return (
+        "Payments then go on, though the histories lack some of the last 30 days. If an app repeats one of those, it "
+        "pays AGAIN. Do this only if no node and no backup has that history."
+    )
+
+
+submits(
+    history_app,
+    "waive-references",
+    WaiveReferences,
+    "Lets payments go on after all histories have lost some of the last 30 days. A repeat of a lost one pays again.",
+    None,
+    _risk_of_waiver,
+)
+
+
 @history_app.command()
 @options.grouped
 def export(
@@ -154,7 +199,7 @@ def export(
     what: str = options.choice(
         "--what",
         list(COLUMNS),
-        "What to export. `orders` has only ended orders. `ledger` has each change of a balance.",
+        "What to export. `orders` and `holds` have only ended ones. `ledger` has each change of a balance.",
         default="fills",
     ),
     file_format: str | None = options.choice(
@@ -173,8 +218,8 @@ def export(
     """Writes the trading history to a file for pandas, a spreadsheet or a database, oldest first."""
     from cli.display.output import progress_bar
 
-    if what == "transfers" and symbol is not None:
-        raise WrongUsageError("transfers have no symbol; leave out --symbol")
+    if what in ("transfers", "holds") and symbol is not None:
+        raise WrongUsageError(f"{what} have no symbol; leave out --symbol")
     if what == "ledger" and symbol is not None:
         raise WrongUsageError("a ledger has all instruments; leave out --symbol, or use --asset")
     if what != "ledger" and asset is not None:
@@ -239,8 +284,8 @@ def follow(
 ) -> None:
     """Copies the trading history into PostgreSQL or SQLite, and keeps it up to date. Each row arrives exactly once.
 
-    It makes the tables trades, fills, orders, transfers, settlements, ledger and balances. You can stop it at any
-    moment; it goes on where it was.
+    It makes the tables trades, fills, orders, transfers, holds, settlements, ledger and balances. You can stop it at
+    any moment; it goes on where it was.
     """
     from cli.display.output import progress_bar
     from cli.extras.follow.copier import Copier

@@ -1,22 +1,24 @@
-"""`raftbook balances`, `positions`, `money`, `deposit`, `withdraw`, `transfer` and `asset …`."""
+"""`raftbook balances`, `positions`, `money`, `asset …`, and the commands for payments and holds."""
 
 from __future__ import annotations
 
+import re
 from functools import partial
-from typing import Final
+from typing import Annotated, Any, Final
 
 import typer
 
 from cli.common import options
-from cli.common.access import Access, talk
+from cli.common.access import Access, read_table, talk
 from cli.common.diagnosis import of_account
-from cli.common.submission import submits
+from cli.common.submission import submit_and_report, submits, with_plain_numbers
+from cli.display.errors import WrongUsageError
 from cli.display.output import print_result, wants_table
 from cli.display.render import ASSETS, BALANCES
-from cli.display.spreadsheet import BALANCE_COLUMNS, MONEY_COLUMNS, POSITION_COLUMNS, print_rows
+from cli.display.spreadsheet import BALANCE_COLUMNS, HOLD_COLUMNS, MONEY_COLUMNS, POSITION_COLUMNS, print_rows
 from cli.display.tables import FittingTable
-from cli.display.venue import MONEY, POSITIONS
-from raftbook.vocabulary.commands import AddAsset, Deposit, Transfer, Withdraw
+from cli.display.venue import HOLDS, MONEY, POSITIONS
+from raftbook.vocabulary.commands import AddAsset, Capture, Deposit, Hold, Release, Transfer, TransferList, Withdraw
 
 app = typer.Typer()
 asset_app = typer.Typer(help="Add an asset, or list all assets.", no_args_is_help=True)
@@ -27,6 +29,12 @@ TRANSFER: Final = {
     "reference": "Your transfer id. If the outcome is unknown, repeat the command with the same id: it counts once. "
     "Default: a random one.",
 }
+_OF_HOLD: Final = "The reference of the hold."
+_LEGS: Final = '"deposit 1 SWORD", "withdraw 3 ORE" or "transfer 10 GOLD to bob"'
+_LEG: Final = re.compile(
+    r"(?:(?P<account>\S+) )?(?P<op>deposit|withdraw|transfer) (?P<amount>\S+) (?P<asset>\S+)"
+    r"(?: to (?P<to_account>\S+))?"
+)
 
 
 @app.command()
@@ -89,16 +97,77 @@ submits(
     app,
     "withdraw amount asset",
     Withdraw,
-    "Takes money out of an account. Money reserved for open orders cannot be withdrawn.",
+    "Takes money out of an account. Money reserved for orders or holds cannot be withdrawn.",
     **TRANSFER,
 )
 submits(
     app,
     "transfer amount asset",
     Transfer,
-    "Moves money from one account to another. Money reserved for open orders cannot be moved.",
+    "Moves money from one account to another. Money reserved for orders or holds cannot be moved.",
     **TRANSFER,
 )
+submits(
+    app,
+    "hold amount asset",
+    Hold,
+    "Sets money aside until it is captured or released. It stays in the account's balance.",
+    **TRANSFER
+    | {
+        "to_account": "The account that a capture pays. Default: none, so a capture withdraws the money.",
+        "expire_time": "When the venue releases the hold, such as 2027-11-30T16:00:00Z. Default: never.",
+    },
+)
+submits(
+    app,
+    "capture amount",
+    Capture,
+    "Makes the payment that a hold has announced.",
+    reference=_OF_HOLD,
+    amount="Pay only so much, and free the rest. Default: all that is held.",
+)
+submits(app, "release", Release, "Ends a hold, and frees its money.", reference=_OF_HOLD)
+
+
+@app.command()
+@options.grouped
+def transfer_list(
+    *,
+    legs: list[str] = typer.Argument(metavar="LEG...", help=f"1 to 100 legs, each in quotes: {_LEGS}."),
+    fields: Annotated[Any, options.fields_of_command(TransferList, without=("legs",), reference=TRANSFER["reference"])],
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Runs deposits, withdrawals and transfers in their order, all or none.
+
+    A leg is for the list's account, unless it begins with another, as in "bob transfer 1 SWORD to ann".
+    """
+    read = [with_plain_numbers(_leg(leg), access) for leg in legs]
+    submit_and_report(TransferList, {**fields, "legs": read}, access=access, output=output)
+
+
+def _leg(text: str) -> dict[str, str]:
+    if (found := _LEG.fullmatch(" ".join(text.split()))) is None:
+        raise WrongUsageError(f"{text!r} is no leg; write each in quotes, as {_LEGS}")
+    return {name: value for name, value in found.groupdict().items() if value is not None}
+
+
+@app.command()
+@options.grouped
+def holds(
+    *,
+    account: str | None = options.text("--account", "ACCOUNT", "Only holds of this account."),
+    reference: str | None = options.text("--reference", "REFERENCE", "Only this hold of the account, even if ended."),
+    read: options.Read,
+    access: Access,
+    output: options.OutputOrCsv = None,
+) -> None:
+    """Lists the open holds. `raftbook history export --what holds` writes the ended ones to a file."""
+    names: dict[str, Any] = {"account": options.or_unset(account), "reference": options.or_unset(reference)}
+    found = read_table(access, lambda client: of_account(client, account, client.holds(**names, **read._asdict())))
+    print_result(found, output, partial(FittingTable, "holds", HOLDS), partial(print_rows, HOLD_COLUMNS))
+
+
 submits(
     asset_app,
     "add asset",

@@ -183,6 +183,8 @@ class BulkSubmission:
         """Maps each unknown symbol to a hint for the user, or to None."""
         self._refused_again = 0
         """The number of resent orders for which the exchange repeated its earlier rejection."""
+        self._paid_before = 0
+        """The number of payments that had counted before, and so moved nothing."""
         self._own_copies = 0
         """The number of orders that this run resent and that came back as duplicates, perhaps of its first try."""
         self._is_pipe = is_pipe
@@ -221,7 +223,8 @@ class BulkSubmission:
     def summary(self, *, is_resumed: bool) -> str:
         total = self.counts.total()
         elapsed_s = time.monotonic() - self._started_at
-        outcomes = ", ".join(f"{count:,} {status}" for status, count in sorted(self.counts.items()))
+        counts = self.counts - Counter(accepted=self._paid_before) + Counter(duplicate=self._paid_before)
+        outcomes = ", ".join(f"{count:,} {status}" for status, count in sorted(counts.items()))
         noun = "command" if total == 1 else "commands"
         summary = f"{total:,} {noun} in {elapsed_s:.1f} s ({total / elapsed_s:,.0f}/s): {outcomes}"
         if self.repeated:
@@ -291,6 +294,8 @@ class BulkSubmission:
         elif is_repeat(command, report):
             self.repeated.append(command.line)
             self._have_made_ids.add(command.has_made_ids and not self._is_pipe)
+        elif report["status"] == "accepted" and report.get("duplicate") and "reference" in command.document:
+            self._paid_before += 1
         if command.order_key is not None:
             self._lost_answers.answer(command.client_id)
         if command.document["op"] in ("new_list", "replace") and report["status"] == "accepted":

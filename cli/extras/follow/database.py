@@ -8,7 +8,18 @@ from decimal import Decimal
 
 from cli.display.tables import Json
 from cli.extras.follow.drivers import Driver
-from cli.extras.follow.tables import ADDED, BALANCES, GAPS, POSITION, TABLES, VERSION, Holding, Position, Row
+from cli.extras.follow.tables import (
+    ADDED,
+    ADDED_TABLES,
+    BALANCES,
+    GAPS,
+    POSITION,
+    TABLES,
+    VERSION,
+    Holding,
+    Position,
+    Row,
+)
 from raftbook.errors import DatabaseError
 
 
@@ -53,6 +64,10 @@ class Database:
                 "use the release that made them"
             )
         for table, wanted in TABLES.items():
+            if ADDED_TABLES.get(table, 1) > versions[0]:
+                if table in found:
+                    raise DatabaseError(f"this release adds the table {table} to {name}; rename yours first")
+                continue
             later = _added_after(versions[0], table)
             if taken := [column for column in later if column in found.get(table, ())]:
                 raise DatabaseError(f"this release adds the column {taken[0]} to {table} in {name}; rename yours first")
@@ -76,13 +91,7 @@ class Database:
             driver.begin_creation()
             if (stored := self._position()) is not None:
                 return stored
-            for name, table in TABLES.items():
-                first = {column: kind for column, kind in table.columns.items() if column not in ADDED.get(name, ())}
-                columns = ", ".join(f'"{column}" {driver.types[kind]}' for column, kind in first.items())
-                driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(table.key.split())}))")
-                for index in map(str.split, table.indexes):
-                    driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
-            self._add_to_version(1)
+            self._add_to_version(0)
             driver.insert(POSITION, _quoted(Position._fields), [[*position]])
         return position
 
@@ -97,12 +106,20 @@ class Database:
                 self._mark_refunded(symbol for (symbol,) in refunds)
 
     def _add_to_version(self, version: int) -> None:
+        driver = self._driver
+        for name, (kinds, key, indexes) in TABLES.items():
+            if ADDED_TABLES.get(name, 1) > version:
+                first = {column: kind for column, kind in kinds.items() if column not in ADDED.get(name, ())}
+                columns = ", ".join(f'"{column}" {driver.types[kind]}' for column, kind in first.items())
+                driver.execute(f"CREATE TABLE {name} ({columns}, PRIMARY KEY ({_quoted(key.split())}))")
+                for index in map(str.split, indexes):
+                    driver.execute(f"CREATE INDEX {name}_by_{'_'.join(index)} ON {name} ({_quoted(index)})")
         for table in ADDED:
             for column in _added_after(version, table):
                 kind = TABLES[table].columns[column]
                 default = " DEFAULT false" if kind == "flag" else ""
                 self._driver.execute(f'ALTER TABLE {table} ADD COLUMN "{column}" {self._driver.types[kind]}{default}')
-        self._driver.add_views(are_new=version == 1)
+        self._driver.add_views(are_new=version <= 1)
 
     def restore_views(self) -> None:
         with self._driver.transaction():

@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 
 from cli.display.errors import WrongUsageError, tell
 from cli.display.spreadsheet import Kind
-from cli.extras.follow.tables import TABLES, Row
+from cli.extras.follow.tables import ADDED, TABLES, Row
 from raftbook.errors import DatabaseAwayError, DatabaseError, DatabaseRefusalError, RaftbookError
 
 _LOCK_S: Final = 30
@@ -193,9 +193,10 @@ class Sqlite:
             if found := self.columns_of(view):
                 if are_new:
                     raise DatabaseError(f"this release adds the view {view} to {self.name}; rename yours first")
-                if [*found, "refunded"] != names:
+                added = names[len(found) :]
+                if not added or [*found, *added] != names or not ADDED.get(table, {}).keys() >= {*added}:
                     continue
-                self.execute(f"DROP VIEW {view}")  # This view is from schema version 2, which had no `refunded`.
+                self.execute(f"DROP VIEW {view}")  # This view is from an earlier schema version.
             columns = ", ".join((_IN_VIEWS.get(kinds[name], '"{}"') + ' AS "{}"').format(name, name) for name in names)
             self.execute(f"CREATE VIEW {view} AS SELECT {columns} FROM {table}")  # noqa: S608
 

@@ -14,15 +14,17 @@ from typing import Any, Final, NamedTuple
 from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
 from cli.display.tables import Json
 
-VERSION: Final = 3
+VERSION: Final = 4
 """The schema version. A release that changes the tables increases it, and upgrades older tables."""
 ADDED: Final = {
     "trades": {"corrected": 2},
     "fills": {"corrected": 2, "refunded": 3},
+    "transfers": {"list_account": 4, "leg": 4, "captured": 4},
     "settlements": {"corrected_price": 2, "refunded": 3},
     "ledger": {"adjustment_id": 2, "explanation": 2, "dividend_asset": 2},
 }
 """Columns added after version 1, as {table: {column: schema version}}. Version 2 also added SQLite's views."""
+ADDED_TABLES: Final = {"holds": 4}
 POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
 BALANCES: Final = "balances"
@@ -79,6 +81,7 @@ TABLES: Final = {
     "fills": _exported("fills", "trade_id liquidity", "account timestamp", "order_id"),
     "orders": _exported("orders", "order_id", "account ended_at", "client_order_id"),
     "transfers": _exported("transfers", "id", "account timestamp", "to_account timestamp"),
+    "holds": _exported("holds", "account reference ended_at_ns", "ended_at"),
     "settlements": _exported("settlements", "id", "account timestamp", "symbol"),
     "ledger": _exported("ledger", "id", "account asset id", "trade_id"),
     BALANCES: Table({"account": "text", "asset": "text", "balance": "decimal"}, "account asset"),
@@ -126,7 +129,7 @@ def rows_of(
         if (balance := balances[holding]) is not None:
             balance = balances[holding] = EXACT.add(balance, Decimal(line["amount"]))
         changed[holding] = line["balance"] = None if balance is None else f"{balance:f}"
-    rows, values = {what: _rows(what, stretch[what]) for what in COLUMNS}, position._asdict()
+    rows, values = {what: _rows(what, stretch.get(what, ())) for what in COLUMNS}, position._asdict()
     for what in _NUMBERED:
         rows[what] = [[number, *row] for number, row in enumerate(rows[what], values[f"{what}_id"] + 1)]
         values[f"{what}_id"] += len(rows[what])

@@ -73,7 +73,7 @@ export async function changeCredit(venue, account, balance = {}) {
 export function block(venue, account) {
   return ask(venue, {
     title: `Block ${account}?`,
-    text: "This cancels all its orders, and refuses new ones until you unblock it. The orders do not come back then.",
+    text: "This cancels all its orders. Until you unblock it, it cannot trade, and no money leaves it. The orders do not come back then.",
     isDangerous: true,
     yes: "Block",
     commands: () => [{ op: "set_account_status", account, status: "blocked" }],

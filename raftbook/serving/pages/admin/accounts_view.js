@@ -3,6 +3,7 @@
 import { block, cancelAll, changeCredit, createKey, revokeKey, transfer, unblock } from "./account_actions.js";
 import { accountLimits, venueLimits } from "./account_limits.js";
 import { tradesPanel } from "./adjustments.js";
+import { holdsPanel } from "./holds.js";
 import { amounts, button, facts, numbers, panel, POSITION_COLUMNS, statusPill, Table } from "./parts.js";
 import { element } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
@@ -122,6 +123,7 @@ function oneAccount(venue, account) {
   });
   const keys = keyTable(venue);
   const limits = accountLimits(venue, account);
+  const holds = holdsPanel(venue, account);
   const fills = tradesPanel(venue, account);
   const blocking = button("Block", () => block(venue, account));
   const unblocking = button("Unblock", () => unblock(venue, account));
@@ -135,6 +137,7 @@ function oneAccount(venue, account) {
       venue.read(`/v1/orders?account=${name}`),
       venue.read("/v1/keys"),
       limits.refresh(),
+      holds.refresh(),
       fills.refresh(),
     ]);
     state.show({ Status: status === "blocked" ? "Blocked" : "Active", ...(warning !== undefined && { Warning: warning }) });
@@ -154,6 +157,7 @@ function oneAccount(venue, account) {
       panel("Positions", [], positions.node),
       panel("Open orders", [button("Cancel orders", () => cancelAll(venue, account))], orders.node),
       panel("Keys", [button("New key", () => createKey(venue, account))], keys.node),
+      holds.node,
       fills.node,
     ],
     refresh,

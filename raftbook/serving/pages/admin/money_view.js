@@ -1,7 +1,8 @@
-// For each asset: what has come in, and where it is. Also corrections, dividends, and the exports for a spreadsheet.
+// For each asset: what has come in, and where it is. Also holds, corrections, dividends, and the exports for a spreadsheet.
 
 import { adjustmentsPanel, tradesPanel } from "./adjustments.js";
 import { ask } from "./forms.js";
+import { holdsPanel } from "./holds.js";
 import { amounts, button, panel, Table } from "./parts.js";
 import { saveCsv } from "../basics/csv.js";
 import { element } from "../basics/dom.js";
@@ -35,9 +36,9 @@ export function moneyView(venue) {
     button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),
     button("Add asset", () => addAsset(venue), "primary"),
   ];
-  const [adjustments, trades] = [adjustmentsPanel(venue), tradesPanel(venue)];
-  const refresh = () => Promise.all([venue.read("/v1/money").then((totals) => table.show(totals)), adjustments.refresh(), trades.refresh()]);
-  return { panels: [panel("Money", tools, table.node, note), adjustments.node, trades.node], refresh };
+  const [holds, adjustments, trades] = [holdsPanel(venue), adjustmentsPanel(venue), tradesPanel(venue)];
+  const refresh = () => Promise.all([venue.read("/v1/money").then((totals) => table.show(totals)), holds.refresh(), adjustments.refresh(), trades.refresh()]);
+  return { panels: [panel("Money", tools, table.node, note), holds.node, adjustments.node, trades.node], refresh };
 }
 
 /** @param {V1.AssetTotals} totals */

@@ -4,7 +4,7 @@
 import { clusterClock } from "../basics/cluster_clock.js";
 
 const STORED_AS = "raftbook.key";
-const KEY = /\brb_(read|trade|admin)_([a-z0-9]{8,32})_([A-Za-z0-9_-]{43})(?![\w-])/g;
+const KEY = /\brb_(read|trade|money|admin)_([a-z0-9]{8,32})_([A-Za-z0-9_-]{43})(?![\w-])/g;
 /** A smaller difference between two clocks is no reason for a refusal. */
 const CLOCK_DIFFERENCE_MS = 1_000;
 /** A refused request is signed again at most this often: once for another node, and once for each clock. */

@@ -8,6 +8,7 @@ import { fieldsOfLink } from "./link.js";
 const ROLE_WORDS = {
   read: "read only",
   trade: "can trade",
+  money: "can trade and pay",
   admin: "administrator",
 };
 

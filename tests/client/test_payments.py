@@ -1,0 +1,92 @@
+"""Holds, lists of transfers and lookups through the clients and the command line."""
+
+from __future__ import annotations
+
+import json
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from decimal import Decimal
+from uuid import UUID
+
+import pytest
+from typer.testing import CliRunner
+
+import raftbook
+from cli.main import app
+from raftbook.errors import InvalidCommandError
+from tests.cli.served_node import served_node
+
+FRIDAY = datetime(2099, 1, 2, tzinfo=UTC)
+CRAFT = [{"op": "withdraw", "asset": "ORE", "amount": 3}, {"op": "deposit", "asset": "SWORD", "amount": Decimal(1)}]
+GAME = (
+    *({"op": "add_asset", "asset": asset, "decimals": 0} for asset in ("GOLD", "ORE", "SWORD")),
+    {"op": "deposit", "account": "7", "asset": "GOLD", "amount": "100", "reference": "gold"},
+    {"op": "deposit", "account": "7", "asset": "ORE", "amount": "3", "reference": "ore"},
+)
+
+
+@contextmanager
+def at_a_node():
+    with served_node() as url, raftbook.connect(url) as client:
+        yield client
+
+
+@pytest.fixture(params=[raftbook.in_memory, at_a_node])
+def venue(request):
+    with request.param() as client:
+        client.submit_many(GAME)
+        yield client
+
+
+def free(venue, account):
+    return {one["asset"]: int(one["free"]) for one in venue.balances(account=account) if int(one["free"])}
+
+
+def test_an_escrow_counts_once_and_is_found_open_or_ended(venue):
+    deal = UUID(int=7)
+    opened = venue.hold(7, "GOLD", 50, reference=deal, to_account=8, expire_time=FRIDAY)["hold"]
+    assert venue.holds() == venue.holds(account=7, reference=deal) == [opened]
+    assert (opened["expire_time"], free(venue, 7)) == (FRIDAY.timestamp() * 10**9, {"GOLD": 50, "ORE": 3})
+    assert ["duplicate" in venue.capture(7, reference=deal, amount=30) for _ in range(2)] == [False, True]
+    refused = venue.release(7, reference=deal)
+    assert (refused["reason"], refused["hold"]["status"]) == ("hold_ended", "captured")
+    assert venue.holds(account=7, reference=deal) == [refused["hold"]] == [*next(iter(venue.history("holds")))]
+    assert [one["amount"] for one in venue.transfers(account=7, reference=deal)] == ["30"]
+    assert (venue.holds(), free(venue, 7), free(venue, 8)) == ([], {"GOLD": 70, "ORE": 3}, {"GOLD": 30})
+
+
+def test_a_penniless_player_gets_no_sword(venue):
+    reports = [venue.transfer_list(7, iter(CRAFT), reference=number) for number in (1, 1, 2)]
+    assert [report["status"] for report in reports] == ["accepted", "accepted", "rejected"]
+    assert reports[2]["detail"] == "leg 1 of 2, for 7: only 0 ORE is free"
+    assert free(venue, 7) == {"GOLD": 100, "SWORD": 1}
+    assert [one["leg"] for one in venue.transfers(account=7, reference=1)] == [2, 1]
+
+
+def test_a_missing_value_never_becomes_another_payment(venue):
+    with pytest.raises(TypeError, match="to_account"):
+        venue.hold(7, "GOLD", 1, reference="h", to_account=None)
+    with pytest.raises(TypeError, match="amount"):
+        venue.capture(7, reference="h", amount=None)
+    with pytest.raises(TypeError, match="reference"):
+        venue.transfers(account=7, reference=None)
+    with pytest.raises(InvalidCommandError, match="account"):
+        venue.transfer_list(7, [{**CRAFT[0], "account": None}], reference="l")
+
+
+def test_the_command_line_says_what_has_moved():
+    def run(*arguments, text=None):
+        finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table"], input=text)
+        return " ".join(finished.output.split())
+
+    with served_node(*GAME) as url:
+        deal = ("--account", "7", "--reference", "deal")
+        assert "hold 7 50 GOLD deal to 8 open" in run("hold", "50", "GOLD", "--to", "8", *deal)
+        assert "hold 7 50 GOLD deal to 8 captured 30" in run("capture", "30", *deal)
+        assert "hold_ended" in run("release", *deal)
+        assert "captured" in run("holds", *deal)
+        assert "--reference" in run("capture", "--account", "7")
+        assert "transfer 8 5 GOLD" in run("transfer-list", "withdraw 3 ORE", "8 transfer 5 GOLD to 7", "--account", "7")
+        assert "'3 ORE' is no leg" in run("transfer-list", "3 ORE", "--account", "7")
+        lines = "\n".join(map(json.dumps, [*GAME[3:], GAME[3] | {"reference": "new"}]))
+        assert "1 accepted, 2 duplicate" in run("submit", "--file", "-", text=lines)
