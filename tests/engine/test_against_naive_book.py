@@ -363,7 +363,7 @@ OF_EXITS = (
 
 
 def test_engine_matches_oracle_on_brackets_that_are_filled_in_part():
-    reached = sum((live_with_exits(seed).reached for seed in (1, 2, 4)), Counter())
+    reached = sum((live_with_exits(seed).reached for seed in (2, 4, 5)), Counter())
     assert [name for name in OF_EXITS if not reached[name]] == []
 
 
