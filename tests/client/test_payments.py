@@ -74,9 +74,9 @@ def test_a_missing_value_never_becomes_another_payment(venue):
         venue.transfer_list(7, [{**CRAFT[0], "account": None}], reference="l")
 
 
-def test_the_command_line_says_what_has_moved():
-    def run(*arguments, text=None):
-        finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table"], input=text)
+def test_the_command_line_says_what_has_moved(tmp_path):
+    def run(*arguments):
+        finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table"])
         return " ".join(finished.output.split())
 
     with served_node(*GAME) as url:
@@ -88,5 +88,8 @@ def test_the_command_line_says_what_has_moved():
         assert "--reference" in run("capture", "--account", "7")
         assert "transfer 8 5 GOLD" in run("transfer-list", "withdraw 3 ORE", "8 transfer 5 GOLD to 7", "--account", "7")
         assert "'3 ORE' is no leg" in run("transfer-list", "3 ORE", "--account", "7")
-        lines = "\n".join(map(json.dumps, [*GAME[3:], GAME[3] | {"reference": "new"}]))
-        assert "1 accepted, 2 duplicate" in run("submit", "--file", "-", text=lines)
+        hold = GAME[3] | {"op": "hold", "amount": "2", "reference": "new", "expire_time": "2099-01-02T00:00:00Z"}
+        capture = {"op": "capture", "account": "7", "reference": "new", "amount": "1"}
+        craft = {"op": "transfer_list", "account": "7", "reference": "craft", "legs": [{**CRAFT[1], "amount": 1}]}
+        (file := tmp_path / "payments.jsonl").write_text("\n".join(map(json.dumps, [*GAME[3:], hold, capture, craft])))
+        assert "3 accepted, 2 duplicate" in run("submit", "--file", str(file))
