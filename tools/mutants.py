@@ -181,8 +181,8 @@ STOP: Final = Part(
 )
 """How a node that stops sends its clients away."""
 BACKOFF: Final = Part(
-    {"client.transport.backoff": "*", "instance.auditor": "_run_rounds _wait_for_round _back_off"},
-    ("tests/client/test_backoff.py", "tests/instance/test_audit_pauses.py", "tests/instance/test_calm.py"),
+    {"client.transport.backoff": "*", "instance.auditor": "_ask_for_reasons _check_source"},
+    ("tests/client/test_backoff.py", "tests/instance/test_checkpoints.py", "tests/instance/test_calm.py"),
 )
 """The rule by which loops back off, and the pauses between an instance's audits."""
 PARTS: Final = {

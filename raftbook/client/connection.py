@@ -202,13 +202,13 @@ class ClusterConnection:
         self.nodes.is_gateway = "shards" in (cluster := cast("Cluster", answer.document))
         return cluster
 
-    async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters, *, asks_all: bool) -> str:
+    async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters, **_: bool) -> str:
         """Returns the note that a majority of `voters` has signed."""
         if not self.nodes.are_known:
             await self.learn_voters()
         collector = self.collector()
         try:
-            return (await collector.signed(path, parameters, voters, asks_all=asks_all)).format()
+            return (await collector.signed(path, parameters, voters)).format()
         except NoQuorumError:
             # Make the next call fetch the voters' addresses again: the voters may have changed. Keep a node that has
             # answered while others did not, since it may be the only one that works.
@@ -264,6 +264,8 @@ class ClusterConnection:
         fresh, asked = freshness(read), given(**parameters)
         await self.choose_node(for_commands=False)
         seen_index = None if fresh else self.leader.at_least  # Nodes refuse `at_least` with `consistency`.
+        if not fresh and any(stream.is_displaced for stream in list(self.http.streams)):
+            seen_index = self.nodes.log_index  # The read goes to another node than the commands.
         fresh |= given(at_least=number_text(seen_index))
         answer = await self.get(path, {**asked, **fresh}, wait_s=READ_WAIT_S if fresh else 0.0)
         self.leader.has_read(seen_index or 0)
@@ -350,6 +352,7 @@ def _learn(nodes: Nodes, seed: float, http: HttpExchange, cluster: Answer) -> No
     urls = urls_of_members(cluster)
     nodes.learn(random.Random(seed).sample(urls, len(urls)))  # noqa: S311 (no secret)
     if not nodes.is_fixed:
+        http.hidden.learn(nodes.given, urls)
         http.members_version = cluster.headers.get(MEMBERS_HEADER, "")
 
 

@@ -56,9 +56,8 @@ class Streaming(Connected):
         return self._own_feed(subscription, reconnect_timeout_s, from_sequence)
 
     def _own_feed(self, subscription: Mapping[str, object], timeout_s: float, from_sequence: int | None = None) -> Feed:
-        feed = Feed(
-            self._connection.feed_streams(), subscription, from_sequence=from_sequence, reconnect_timeout_s=timeout_s
-        )
+        streams = self._connection.feed_streams(self._connection.nodes.account_feed_urls)
+        feed = Feed(streams, subscription, from_sequence=from_sequence, reconnect_timeout_s=timeout_s)
         if "account" not in subscription:
             feed._find_account = self._connection.needed_account  # noqa: SLF001 (not for users)
         return feed

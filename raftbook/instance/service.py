@@ -74,8 +74,9 @@ class InstanceService(ExchangeService):
         super().__init__(LimitsConfig(), rules, keys)
         is_for_all = key is None or ALL_ACCOUNTS in key.accounts
         self.venue = Venue(client, auditor.tape_reader.watch if is_for_all else lambda _: None)
+        self.venue.on_refused = partial(setattr, auditor.tape_reader, "doubts_voters", True)
         self.auditor = auditor
-        self.forwarding = Forwarding(self.venue, auditor)
+        self.forwarding = Forwarding(self.venue)
         self.origin = origin
         self.relays_binary = binary.IS_COMPILED
         self.cluster_id = auditor.voters.cluster_id

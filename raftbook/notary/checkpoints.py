@@ -9,6 +9,7 @@ lines. With them, no node can speak for another, or replay what a majority once 
 
     nonce 5f0c…               the caller's random text, so the note is new
     read linearizable         with a nonce: the consistency, or `old` if the caller has chosen the size
+    signed_in 1795383291      the second of log time in which the voter signs
     hashes_from 1200          a block, and
     hashes qW3x…              the SHA-256 of the hashes from that block on
     log_index 5831            a log index, and

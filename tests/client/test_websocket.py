@@ -12,6 +12,7 @@ from websockets.exceptions import ConnectionClosed
 from websockets.server import ServerProtocol
 from websockets.uri import parse_uri
 
+from raftbook.client.transport.timeouts import TIMEOUT_STEPS
 from raftbook.client.transport.websocket import MAX_MESSAGE_BYTES, MAX_UNREAD, WebSocket
 
 
@@ -125,6 +126,6 @@ async def test_a_long_message_keeps_the_connection_alive_while_it_arrives():
         await asyncio.sleep(1)
         client.data_received(b"a")
     assert client.state.name == "OPEN"
-    await asyncio.sleep(client.ping_interval + client.ping_timeout + 1)
+    await asyncio.sleep(client.ping_interval * (2 + 1 / TIMEOUT_STEPS) + 0.1)
     assert client.protocol.close_sent.reason == "keepalive ping timeout"
     client.connection_lost(None)

@@ -7,7 +7,9 @@ import random
 from collections import Counter
 
 import pytest
+from structlog.testing import capture_logs
 
+from raftbook.instance import freshness
 from raftbook.serving.api.http import node_headers
 from raftbook.serving.api.stream.checkpoint_watch import CheckpointWatch
 from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes, record_requests  # noqa: F401 (a fixture)
@@ -68,33 +70,30 @@ async def test_an_idle_instance_opens_no_connections(venue, connections):
     assert not connections
 
 
-async def test_an_idle_instance_fetches_checkpoints_every_10_seconds_and_addresses_once_a_minute(venue):
-    await venue.instance()
+async def test_an_idle_instance_sends_no_request_but_a_rare_nonce_through_its_feed_address(venue, monkeypatch):
+    monkeypatch.setattr(freshness, "FIRST_S", 40)
+    *_, for_feeds = venue.nodes
+    instance = await venue.instance(feed_urls=for_feeds)
     asked = record_requests(venue)
-    await asyncio.sleep(75)
-    paths = Counter(target.partition("?")[0] for targets in asked.values() for target in targets)
-    assert paths == {"/v1/checkpoint": 2 * 7, "/v1/cluster": 1}
-
-
-async def test_a_nonce_costs_two_requests_even_if_a_node_is_known_under_two_names(venue):
-    first = next(iter(venue.nodes))
-    await venue.instance(url=[first, first.replace("127.0.0.1", "localhost")])
-    asked = record_requests(venue)
-    await asyncio.sleep(35)
-    assert sum("nonce=" in target for targets in asked.values() for target in targets) == 2 * 3
+    await asyncio.sleep(29)
+    assert not asked
+    await asyncio.sleep(13)
+    assert (list(asked), ["nonce=" in target for target in asked[for_feeds]]) == ([for_feeds], [True] * 4)
+    await assert_sound(instance, venue)
 
 
 @pytest.mark.parametrize("fault", ["killed", "hangs"])
-async def test_an_instance_gets_its_freshness_proof_from_the_third_node_if_the_second_has_failed(venue, fault):
+async def test_an_instance_gets_its_nonce_signed_while_a_voter_has_failed(venue, monkeypatch, fault):
+    monkeypatch.setattr(freshness, "FIRST_S", 12)
     instance = await venue.instance(url=(urls := list(venue.nodes)))
     FAULTS[fault](venue, urls[1])
-    problems, asked = set(), record_requests(venue)
-    for _ in range(250):
+    venue.leader.disconnect("n2")
+    stale, first = set(), instance.auditor._freshness._asked
+    for _ in range(150):
         await asyncio.sleep(0.1)
-        problems.add(instance.auditor.problem)
+        stale.add(instance.auditor.stale_since)
     venue.listeners[urls[1]].heal()
-    assert (problems, instance.auditor._proven_at > 20) == ({None}, True)
-    assert sum("nonce=" in target for target in asked[urls[2]]) == 2
+    assert (stale, instance.auditor._freshness._asked > first) == ({None}, True)
 
 
 async def test_an_instance_leaves_a_node_that_flaps_between_stale_and_fresh(venue):
@@ -131,25 +130,25 @@ async def test_nodes_without_a_majority_get_less_than_one_request_a_second(venue
     assert max(map(len, asked.values())) < 60, asked
 
 
-async def test_slow_nodes_get_few_requests_and_no_new_connections(venue, monkeypatch, connections):
-    """No checkpoint comes with the tape, and one node signs so late that the instance gives its request up."""
-    instance = await venue.instance()
+async def test_without_checkpoints_an_instance_asks_one_voter_at_a_time_and_keeps_its_source(venue, monkeypatch):
+    *voters, for_feeds = venue.nodes
+    instance = await venue.instance(url=voters, feed_urls=for_feeds)
     await asyncio.sleep(2)
-    *_, slow = venue.nodes
-    app = venue.apps[slow]
-
-    async def serve_slowly(scope, receive, send):
-        await asyncio.sleep(0.3)
-        await app(scope, receive, send)
-
-    venue.apps[slow] = serve_slowly
-    monkeypatch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
     asked = record_requests(venue)
-    connections.clear()
-    await asyncio.sleep(40)
-    assert len(asked[slow]) <= 22, asked[slow]
-    assert connections[venue.listeners[slow]] <= 1 + asked[slow].count("/v1/stream?")
-    await assert_sound(instance, venue)
+    with monkeypatch.context() as patch, capture_logs() as logs:
+        patch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
+        await asyncio.sleep(9)
+        assert (asked, instance.auditor.stale_since) == ({}, None)
+        await asyncio.sleep(60)
+        status = await instance.status()
+    assert (status["node_url"], status["problem"]) == (for_feeds, "no current checkpoint comes with the tape")
+    assert [line["event"] for line in logs if line["log_level"] == "warning"] == ["the books are stale"]
+    targets = Counter(target for targets in asked.values() for target in targets)
+    assert 4 <= targets.pop("/v1/stream?") <= 7
+    assert targets.keys() <= {"/v1/cluster?"}  # The client of `status` asks for it.
+
+    assert await seconds_until_current(instance) <= 1.5
+    assert ((await assert_sound(instance, venue))["problem"], instance.source) == (None, for_feeds)
 
 
 async def test_an_instance_waits_for_a_slow_voter_instead_of_asking_another_node_to_relay_the_request(venue):
@@ -164,20 +163,26 @@ async def test_an_instance_waits_for_a_slow_voter_instead_of_asking_another_node
     venue.apps[slow] = serve_slowly
     kill(venue, dead)
     asked = record_requests(venue)
-    await asyncio.sleep(25)
+    await instance.auditor.read_voters()
     assert [target for targets in asked.values() for target in targets if "voter=" in target] == []
-    await assert_sound(instance, venue)
 
 
-async def test_a_checkpoint_that_is_two_seconds_late_causes_no_request(venue, monkeypatch):
-    await venue.instance()
+async def test_checkpoints_that_are_behind_the_tape_cause_no_request(venue, monkeypatch):
+    instance, tell, sending = await venue.instance(), CheckpointWatch._tell, []
     await asyncio.sleep(2)
-    asked = record_requests(venue)
-    with monkeypatch.context() as patch:
-        patch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
-        await asyncio.sleep(1)
-    await asyncio.sleep(5)
-    assert not asked
+
+    async def tell_later(watch, note):
+        await asyncio.sleep(3)
+        await tell(watch, note)
+
+    async def delay(watch, note):
+        sending.append(asyncio.create_task(tell_later(watch, note)))
+
+    monkeypatch.setattr(CheckpointWatch, "_tell", delay)
+    asked, confirmed = record_requests(venue), instance.auditor._confirmed
+    await venue.trade(4)
+    assert (asked, instance.auditor._confirmed) == ({}, confirmed)
+    assert instance.auditor.status()["checked_trades"] == 4
 
 
 @pytest.mark.parametrize("outage_s", [7, 23, 61])
@@ -186,7 +191,7 @@ async def test_an_instance_is_current_within_3_seconds_after_an_outage(venue, is
     instance = await venue.instance()
     kill(venue, *venue.nodes) if is_down else split(venue)
     await asyncio.sleep(outage_s)
-    assert (await instance.status())["problem"].startswith("cannot forward")
+    assert (await instance.status())["problem"].endswith("(refused)" if is_down else "cut off from the majority")
 
     for url, node in venue.nodes.items():
         venue.listeners[url].heal()

@@ -7,6 +7,7 @@ from collections import defaultdict
 from unittest.mock import Mock
 
 import pytest
+from starlette.responses import JSONResponse
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.replication.network.messages import SigningQuestion
@@ -57,7 +58,7 @@ def forge_checkpoints(monkeypatch, node, forge):
 
 @pytest.mark.wide
 @pytest.mark.parametrize("has_one_address", [False, True])
-async def test_an_auditing_instance_sends_only_a_few_requests_to_each_node(venue, has_one_address):
+async def test_an_auditing_instance_sends_no_requests(venue, has_one_address):
     if has_one_address:
         hide_others(venue)
     instance = await venue.instance()
@@ -66,8 +67,7 @@ async def test_an_auditing_instance_sends_only_a_few_requests_to_each_node(venue
     for busy_s in (1, 1, 6):
         await venue.trade(busy_s)
         assert instance.auditor.folder.checkpoint.size == venue.leader.state.blocks.tree.size
-    assert max(map(len, asked.values())) <= 7, asked
-    assert sum("nonce=" in target for targets in asked.values() for target in targets) == 2 * 2
+    assert not asked
     assert (await assert_sound(instance, venue))["checked_trades"] == 8
 
 
@@ -87,17 +87,17 @@ async def test_an_instance_fails_over_from_a_node_that_sends_no_valid_new_checkp
     instance = await venue.instance()
     liar, confirmations = instance.source, set()
     forge_checkpoints(monkeypatch, venue.nodes[liar], FORGERIES[forgery])
-    for step in range(200):
+    for step in range(240):
         await asyncio.sleep(0.1)
-        assert step < 130 or instance.source != liar
+        assert step < 145 or instance.source != liar
         confirmations.add(instance.auditor._confirmed)
     assert len(confirmations) >= 10
     assert (await assert_sound(instance, venue))["node_url"] != liar
 
 
 @pytest.mark.wide
-async def test_an_instance_polls_all_voters_when_pushed_checkpoints_fall_behind(venue, monkeypatch):
-    await venue.instance()
+async def test_a_node_cannot_hide_a_growing_delay_by_lying_about_the_time(venue, monkeypatch):
+    instance = await venue.instance()
     monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
     tell, sending = CheckpointWatch._tell, []
 
@@ -109,10 +109,58 @@ async def test_an_instance_polls_all_voters_when_pushed_checkpoints_fall_behind(
         sending.append(asyncio.create_task(tell_after(0.4 * len(sending), watch, note)))
 
     monkeypatch.setattr(CheckpointWatch, "_tell", later_each_time)
-    await asyncio.sleep(3)
+    await asyncio.sleep(5)
+    confirmed = instance.auditor._confirmed
+    for _ in range(20):
+        await asyncio.sleep(0.3)
+        assert instance.auditor._confirmed in (confirmed, instance.auditor._freshness._asked)
+
+
+@pytest.mark.wide
+async def test_a_node_cannot_hide_a_constant_delay_in_a_quiet_market(venue, monkeypatch):
+    liar = next(iter(venue.nodes))
+    await venue.instance("earlier")
+    forge_checkpoints(monkeypatch, venue.nodes[liar], lambda notes: notes[-20:][0])
+    await asyncio.sleep(21)
+    monkeypatch.setattr(RaftbookClient, "log_time_now", 0)
+    instance = await venue.instance()
+    assert instance.source == liar
+    await asyncio.sleep(2)
+    assert instance.auditor._confirmed == instance.auditor._freshness._asked
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("later_s", [0, 3600], ids=["open", "sealed"])
+async def test_a_block_that_no_checkpoint_includes_is_found_out(venue, later_s):
+    instance = await venue.instance()
+    liar, blocks = instance.source, instance.auditor.tape_reader.books.blocks
+    blocks.add(1, venue.leader.log_time_now + 3600 * 10**9, b"made up")
+    blocks.add(2, venue.leader.log_time_now + (3600 + later_s) * 10**9, b"")
+    await asyncio.sleep(6)
+    assert (await assert_sound(instance, venue))["node_url"] != liar
+
+
+@pytest.mark.wide
+async def test_an_instance_follows_a_jump_of_the_log_time_without_going_stale(venue):
+    instance = await venue.instance()
+    venue.leader.pass_time(20 * 10**9)
+    for _ in range(30):
+        await asyncio.sleep(0.5)
+        assert instance.auditor.stale_since is None
+
+
+@pytest.mark.wide
+async def test_voters_that_sign_no_second_with_a_nonce_get_one_every_ten_seconds(venue):
+    refusal = {"status": 400, "code": "malformed", "field": "dated", "detail": "dated: not known here; expected size"}
+    for url, app in list(venue.apps.items()):
+        venue.apps[url] = lambda scope, *rest, app=app: (
+            JSONResponse(refusal, 400) if b"dated" in scope["query_string"] else app
+        )(scope, *rest)
+    instance = await venue.instance()
     asked = record_requests(venue)
-    await asyncio.sleep(4 + 6)
-    assert sum("/v1/checkpoint?" in targets for targets in asked.values()) == 3
+    await venue.trade(31)
+    assert ["nonce=" in target for target in asked[instance.source]] == [True] * 3 * 4
+    await assert_sound(instance, venue)
 
 
 @pytest.mark.wide
@@ -125,16 +173,6 @@ async def test_an_instance_closes_connections_that_send_nothing(venue):
 
 
 @pytest.mark.wide
-async def test_failover_backs_off_if_no_node_sends_checkpoints(venue, monkeypatch):
-    instance = await venue.instance()
-    monkeypatch.setattr(CheckpointWatch, "_collect", lambda *_: asyncio.sleep(0))
-    asked = record_requests(venue)
-    await asyncio.sleep(30)
-    assert sum(targets.count("/v1/stream?") for targets in asked.values()) == 2
-    await assert_sound(instance, venue)
-
-
-@pytest.mark.wide
 async def test_a_node_cannot_hide_withheld_market_data_by_replaying_a_checkpoint(venue, monkeypatch):
     instance = await venue.instance()
     liar = instance.source
@@ -142,7 +180,7 @@ async def test_a_node_cannot_hide_withheld_market_data_by_replaying_a_checkpoint
     await asyncio.sleep(1.5)
     forge_tapes(venue.nodes[liar], lambda _: b"")
     await venue.trade(2)
-    await asyncio.sleep(6)
+    await asyncio.sleep(7)
     assert instance.source != liar
 
 
@@ -156,14 +194,15 @@ async def test_books_that_missed_tape_blocks_are_reloaded_even_in_a_quiet_market
 
 
 @pytest.mark.wide
-async def test_an_instance_polls_each_second_if_nodes_cannot_push_checkpoints(venue, monkeypatch):
+async def test_an_instance_asks_again_if_a_node_refuses_to_send_checkpoints(venue, monkeypatch):
     read = session.read_frame
-    monkeypatch.setattr(session, "read_frame", lambda data, form: read(data.replace(b"watch_check", b"unknown_"), form))
-    instance = await venue.instance()
+    with monkeypatch.context() as patch:
+        patch.setattr(session, "read_frame", lambda data, form: read(data.replace(b"watch_check", b"unknown_"), form))
+        instance = await venue.instance()
+        await asyncio.sleep(2)
     asked = record_requests(venue)
-    await venue.trade(6)
-    assert [targets.count("/v1/checkpoint?") >= 8 for targets in asked.values()] == [True] * 3
-    assert not any("/v1/stream?" in targets for targets in asked.values())
+    await venue.trade(10)
+    assert not asked
     await assert_sound(instance, venue)
 
 

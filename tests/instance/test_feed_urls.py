@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import aclosing
 
 import pytest
 from structlog.testing import capture_logs
 
 from raftbook.errors import UnreachableError
 from raftbook.instance import tape_reader
+from tests.client.commands import new
+from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes  # noqa: F401 (a fixture)
+from tests.instance.test_failed_nodes import FAULTS
 from tests.instance.test_lies import assert_sound, forge_tapes
 
 
@@ -65,3 +69,75 @@ async def test_a_client_with_feed_urls_never_bypasses_its_instance_even_after_th
     for client in (early, late):
         with pytest.raises(UnreachableError):
             await anext(client.feed("book", "ACME"))
+
+
+def stream_urls(client):
+    return [stream.url for stream in client._connection.http.streams if stream.is_open]
+
+
+async def test_a_plain_client_reads_its_account_at_the_node_of_its_orders(venue):
+    for_orders, _, for_feeds = venue.listeners
+    async with (await venue.client(for_orders, feed_urls=for_feeds)).own_orders("alice") as feed:
+        await anext(feed)
+        assert feed.url == for_orders
+
+
+@pytest.mark.wide
+async def test_the_feeds_of_an_account_leave_and_return_with_the_tape(venue):
+    for_orders, _, for_feeds = venue.listeners
+    instance = await venue.instance(feed_urls=for_feeds)
+    async with instance.client.own_orders("alice") as feed:
+        await anext(feed)
+        assert stream_urls(instance.auditor._client) == [for_feeds] * 2
+        venue.listeners[for_feeds].cut(refuse=True)
+        await venue.trade(1)
+        assert stream_urls(instance.auditor._client) == [for_orders] * 2
+        venue.listeners[for_feeds].heal()
+        await asyncio.sleep(4)
+        await venue.trade(1)
+        assert stream_urls(instance.auditor._client) == [for_feeds] * 2
+        assert [(await anext(feed))["type"] for _ in range(2)] == ["update"] * 2
+
+
+@pytest.mark.wide
+async def test_a_lost_connection_to_a_working_feed_address_does_not_move_the_tape_to_the_voters(venue):
+    *_, for_feeds = venue.listeners
+    instance = await venue.instance(feed_urls=for_feeds)
+    await asyncio.sleep(3)
+    for stream in instance.auditor._client._connection.http.streams:
+        stream.abort()
+    await asyncio.sleep(0.7)
+    assert instance.source == for_feeds
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("fault", ["killed", "hangs", "cut off", "lags", "lags and sends no checkpoints"])
+async def test_a_failed_observer_costs_no_bot_its_quotes(venue, monkeypatch, fault):
+    monkeypatch.setattr(tape_reader, "RETURN_S", 600)
+    *_, for_feeds = venue.listeners
+    instance, observer = await venue.instance(feed_urls=for_feeds), venue.nodes[for_feeds]
+    await instance.client.submit(new("quote", price="90"))
+
+    async def quote():
+        async with aclosing(instance.client.watch(account="alice", cancel_after_s=20)) as views:
+            async for view in views:
+                seen[:] = [view]
+
+    seen = []
+    bot = asyncio.create_task(quote())
+    await asyncio.sleep(4.5)  # The guard is about to be renewed.
+    if fault.startswith("lags"):
+        observer._misses_entries = True
+        forge_checkpoints(
+            monkeypatch, observer, FORGERIES["none"] if "checkpoints" in fault else lambda notes: notes[-1]
+        )
+    else:
+        FAULTS[fault](venue, for_feeds)
+    await instance.client.submit(new("later", price="91"))
+    await venue.trade(25)
+    urls = stream_urls(instance.auditor._client)
+    venue.listeners[for_feeds].heal()
+    bot.cancel()
+    await asyncio.wait([bot])
+    assert [order.client_order_id for order in venue.leader.state.exchange.orders()] == ["quote", "later"]
+    assert (seen[-1].is_stale, len(seen[-1].orders), for_feeds in urls) == (False, 2, False)

@@ -9,6 +9,7 @@ from structlog.testing import capture_logs
 
 from raftbook.client.transport.nodes import unreachable
 from tests.client.commands import new
+from tests.instance.conftest import refusal
 
 CANNOT, AGAIN = "cannot forward to the venue", "forwarding to the venue again"
 
@@ -23,6 +24,7 @@ async def test_the_start_and_the_end_of_an_outage_are_each_logged_once(venue):
     with capture_logs() as logs:
         for listener in venue.listeners.values():
             listener.cut(refuse=True)
+        await refusal(instance.client.balances(account="alice"))
         await asyncio.sleep(12)
         assert f"{CANNOT}: no node answers at" in (await instance.status())["problem"]
 

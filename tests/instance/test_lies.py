@@ -127,9 +127,11 @@ async def test_an_unproven_claim_of_a_forked_history_does_not_stop_an_instance(v
     with pytest.raises(ProblemError) as refused:
         await instance.client.balances(account="alice")
     assert not isinstance(refused.value, VenueFaultError)
-    await asyncio.sleep(2 * auditor.VOTERS_S)
+    demand_nonce(instance)
+    instance.auditor.tape_reader.doubts_voters = True
+    await asyncio.sleep(20)
     venue.apps.update(apps)
-    await venue.trade(1)
+    await venue.trade(13)
     await assert_sound(instance, venue)
 
 
@@ -157,6 +159,11 @@ def answer_for_all(venue, path, answer):
         venue.apps[url] = forging(app)
 
 
+def demand_nonce(instance):
+    """Voids the last nonce, as a sleep of the machine does."""
+    instance.auditor._freshness._asked = None
+
+
 async def assert_stalled(instance):
     await asyncio.sleep(25)
     assert not instance.task.done()
@@ -172,6 +179,7 @@ async def test_a_replayed_checkpoint_makes_the_books_stale_but_does_not_stop_the
     old = (instance.path / "checkpoint").read_text()
     await venue.trade(trades_between)
     answer_for_all(venue, "/v1/checkpoint", lambda _: old)
+    demand_nonce(instance)
     await assert_stalled(instance)
 
 
@@ -215,8 +223,13 @@ async def test_one_node_that_refuses_the_key_does_not_stop_the_instance(venue):
         problem = {"type": "urn:raftbook:problem:key_revoked", "status": 401, "code": "key_revoked", "detail": "no"}
         await JSONResponse(problem, 401, media_type="application/problem+json")(scope, receive, send)
 
+    await instance.client.cluster()
     venue.apps[liar] = refuse
+    demand_nonce(instance)
+    with pytest.raises(ProblemError):
+        await instance.client.balances(account="alice")
     await asyncio.sleep(25)
+    await instance.client.balances(account="alice")
     await venue.trade(1)
     await assert_sound(instance, venue)
 

@@ -113,6 +113,7 @@ async def current(views):
 async def test_account_views_are_stale_if_the_private_feed_is_silent_even_while_the_tape_arrives(venue):
     for_orders, _, for_feeds = venue.listeners
     instance = await venue.instance(feed_urls=for_feeds)
+    instance.auditor._client._connection.nodes.account_feed_urls = ()  # As after a failure of that address.
     async with aclosing(instance.client.watch(account="alice", wait_s=0.1)) as views:
         await current(views)
         with silenced(instance.auditor._client, for_orders):

@@ -113,14 +113,15 @@ async def test_an_instance_retries_a_failing_node_request_at_most_once_a_second_
     instance, apps = await venue.instance(), dict(venue.apps)
     refuse(venue, refused)
     instance.auditor.tape_reader.leave("a test")
-    await asyncio.sleep(12)
+    instance.auditor._freshness._asked = None
+    await asyncio.sleep(12 if counted == refused else 1)
     asked = record_requests(venue)
     for _ in range(24):
         await instance.client.book("ACME")
         await asyncio.sleep(0.25)
     tries = [sum(counted in target for target in targets) for targets in asked.values()]
     assert sum(tries) >= 2, asked  # The tape tries one node after the other, with pauses of up to 2 s.
-    assert max(tries) <= 7, asked
+    assert max(tries) <= (7 if counted == refused else 3 * 5), asked  # A nonce costs the source up to five.
     venue.apps.update(apps)
-    await venue.trade(1)
+    await venue.trade(5)
     await assert_sound(instance, venue)

@@ -67,22 +67,17 @@ class WebSocket(ClientConnection):
         return self.protocol.state is OPEN
 
     async def keepalive(self) -> None:
-        """Pings, and ends the connection if no bytes follow. The pong itself may be queued behind many messages."""
+        """Pings after a silence, and ends the connection if it lasts as long again. Any bytes count as an answer."""
         assert self.ping_interval is not None
-        assert self.ping_timeout is not None
-        while True:
-            await asyncio.sleep(self.ping_interval)
-            if self.is_open and not self.has_other_pings:
+        silent_steps = 0
+        while silent_steps < 2 * TIMEOUT_STEPS:  # Wait in parts, so that a blocked loop uses up only one.
+            arrivals = self.arrivals
+            await asyncio.sleep(self.ping_interval / TIMEOUT_STEPS)
+            silent_steps = 0 if self.arrivals != arrivals or self._is_paused else silent_steps + 1
+            if silent_steps == TIMEOUT_STEPS and self.is_open and not self.has_other_pings:
                 self.protocol.send_ping(b"")
                 self.send_data()
-            arrivals = self.arrivals
-            for _ in range(TIMEOUT_STEPS):  # Wait in parts, so that a blocked loop uses up only one.
-                await asyncio.sleep(self.ping_timeout / TIMEOUT_STEPS)
-                if self.arrivals != arrivals or self._is_paused:
-                    break
-            else:
-                self._fail(CloseCode.INTERNAL_ERROR, "keepalive ping timeout")
-                return
+        self._fail(CloseCode.INTERNAL_ERROR, "keepalive ping timeout")
 
     async def close(self, code: int = CloseCode.NORMAL_CLOSURE, reason: str = "") -> None:
         """Closes the connection. Drops it if the call is canceled, or if the node does not read or answer in time."""
@@ -117,6 +112,11 @@ class WebSocket(ClientConnection):
             pieces += [head, mask, apply_mask(message, mask)]
         self.transport.write(b"".join(pieces))
         return True
+
+    def put(self, message: str) -> None:
+        """Queues a message as if it had arrived."""
+        self.messages.append(message)
+        self._wake()
 
     def take(self) -> str | bytes:
         """Returns the oldest of the `messages`."""

@@ -37,6 +37,7 @@ _OF_CHECKPOINT: Final = (
         {"type": "string", "pattern": "^[0-9a-f]{1,64}$", "examples": ["5f0c9a"]},
         "Random hex digits. The note repeats them, which proves that it is new. It also names the consistency.",
     ),
+    flag_parameter("dated", "Also sign the present second of log time. With a nonce, that proves the time."),
     integer_parameter("hashes_from", "Also sign the SHA-256 of the hashes from this block on."),
     flag_parameter("books", "Also sign the log index, and the SHA-256 of all books there, also the ended ones."),
     flag_parameter("live_books", "Also sign the log index, and the SHA-256 of the live books there."),
@@ -121,6 +122,8 @@ class TapeHandlers(SigningHandlers):
         extensions: dict[str, object] = {}
         if "nonce" in query:
             extensions |= {"nonce": query["nonce"], "read": "old" if "size" in query else query["consistency"]}
+        if query["dated"] in TRUE:
+            extensions["signed_in"] = self._reads.log_time_now // SECOND_NS
         first = query["hashes_from"]
         if first is not None:
             _hashes(blocks, first, first)
