@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    AsyncIterator,
-    Iterable,
-    Mapping,
-    Sequence,
-)
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
 
@@ -39,10 +34,7 @@ from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
 from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import another_may_serve
 from raftbook.client.transport.search import read_anywhere
-from raftbook.errors import (
-    ProblemError,
-    UnreachableError,
-)
+from raftbook.errors import ProblemError, UnreachableError
 from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.vocabulary.types import MAX_ENDED
@@ -476,17 +468,9 @@ class Reads(Connected):
             if self._connection.own.given is not None and lacks_account(as_document(document)):
                 document["account"] = self._connection.own.given
         body, fresh = msgspec.json.encode(documents, enc_hook=plain), {"consistency": "linearizable"}
-        await self._connection.choose_node()
-        answer = await read_anywhere(
-            self._connection.http,
-            self._connection.nodes,
-            "/v1/dry-run",
-            fresh,
-            timeout_s=self._connection.timeout_s,
-            wait_s=DRY_RUN_WAIT_S,
-            body=body,
-        )
-        return documents_of(answer)
+        await (connection := self._connection).choose_node()
+        ask = partial(read_anywhere, connection.http, connection.nodes, timeout_s=connection.timeout_s)
+        return documents_of(await ask("/v1/dry-run", fresh, wait_s=DRY_RUN_WAIT_S, body=body))
 
     async def positions(
         self,

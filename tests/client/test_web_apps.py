@@ -63,6 +63,7 @@ ARGUMENTS = {
     **dict.fromkeys(["symbol", "asset", "status", "reference", "to_account", "client_order_id", "list_type"], "A"),
     **dict.fromkeys(["quantity", "amount", "credit_limit", "trade_id", "timeout_s"], 1),
     "orders": [],
+    "legs": [],
     "what": "fills",
 }
 WITH_ACCOUNT = [
