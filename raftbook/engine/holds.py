@@ -56,13 +56,13 @@ def _open(state: State, command: Hold, _asked: AnsweredTransfer) -> Refusal | No
         return Refusal(Reason.TOO_MANY_HOLDS, detail)
     record = _record(state, command, Number(units, funds.assets[asset].decimals))
     funds.add_hold(state.registry.account(name), record)
-    state.writer.changed(HOLD_CHANGED, record, False)
+    state.writer.paid(HOLD_CHANGED, record, False)
     return None
 
 
 def _repeat(state: State, _command: Hold, known: AnsweredTransfer) -> bool:
     if known.hold is not None:
-        state.writer.changed(HOLD_CHANGED, known.hold, True)
+        state.writer.paid(HOLD_CHANGED, known.hold, True)
     return known.hold is not None
 
 
@@ -86,7 +86,7 @@ def _answer_without_open_hold(state: State, command: Capture | Release) -> None:
         is_certain = known is not None or covers_forgotten(state, command.searched_index or 0, state.writer.time)
         _refuse(state, command, _UNKNOWN if is_certain else NOT_SEARCHED, None)
     elif _repeats_end(command, ended):
-        state.writer.changed(HOLD_CHANGED, ended, True)
+        state.writer.paid(HOLD_CHANGED, ended, True)
     else:
         _refuse(state, command, Refusal(Reason.HOLD_ENDED, f"the hold has ended as {ended.status.label}"), ended)
 
@@ -111,7 +111,7 @@ def _capture(state: State, record: HoldRecord, wanted: Number) -> Refusal | None
     amount = Number(units, record.amount.decimals)
     move(state, op, account, asset, units, to_account)
     terms = op, account, asset, amount, record.reference, to_account
-    state.writer.changed(TRANSFERRED, *terms, False, None, None, None, True)
+    state.writer.paid(TRANSFERRED, *terms, False, None, None, None, True)
     _end(state, record, _CAPTURED, amount)
     return None
 
@@ -122,7 +122,7 @@ def _end(state: State, record: HoldRecord, status: HoldStatus, captured: Number 
     funds.balance(state.registry.account(record.account), record.asset).held -= record.amount.mantissa
     ended = record._replace(status=status, captured_amount=captured, ended_at=state.writer.time)
     funds.remember(state.reference_row(record.account, record.reference, terms_of_hold(record), ended))
-    state.writer.changed(HOLD_CHANGED, ended, False)
+    state.writer.paid(HOLD_CHANGED, ended, False)
 
 
 def expire_holds(state: State, time: int) -> None:

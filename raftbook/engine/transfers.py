@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.funds import TOO_MUCH, amount_text, units_of
@@ -21,6 +22,8 @@ if TYPE_CHECKING:
 _DEPOSIT: Final = TransferType.DEPOSIT
 _WITHDRAW: Final = TransferType.WITHDRAW
 _TYPES: Final = {Deposit: _DEPOSIT, Withdraw: _WITHDRAW, Transfer: TransferType.TRANSFER}
+_new_tuple: Final[Callable[..., AnsweredTransfer]] = tuple.__new__
+"""Makes a named tuple several times as fast as its class does."""
 _BLOCKED: Final = Refusal(Reason.ACCOUNT_BLOCKED, "no money leaves a blocked account; an operator can unblock it")
 
 
@@ -30,9 +33,8 @@ def transfer(state: State, command: Deposit | Withdraw | Transfer) -> None:
     writer, amount = state.writer, command.amount.in_lowest_terms()
     log_index = writer.log_index if state.feature_level >= LEDGER_LEVEL else None
     op = _TYPES[type(command)]
-    asked = AnsweredTransfer(
-        command.account, command.reference, op, command.asset, amount, to_account, writer.time, None, None, log_index
-    )
+    terms = command.account, command.reference, op, command.asset, amount, to_account
+    asked = _new_tuple(AnsweredTransfer, (*terms, writer.time, None, None, log_index, None, None))
     answer_once(state, command, asked, _run_transfer, _repeat_transfer)
 
 
@@ -43,8 +45,8 @@ def _run_transfer(state: State, command: Deposit | Withdraw | Transfer, asked: A
         return units
     move(state, op, account, asset, units, asked.to_account)
     state.funds.remember(asked)
-    amount = Number(units, state.funds.assets[asset].decimals)
-    state.writer.changed(TRANSFERRED, op, account, asset, amount, asked.reference, asked.to_account, False)
+    amount = units, state.funds.assets[asset].decimals
+    state.writer.paid(TRANSFERRED, op, account, asset, amount, asked.reference, asked.to_account, False)
     return None
 
 
@@ -53,7 +55,7 @@ def _repeat_transfer(state: State, command: Deposit | Withdraw | Transfer, known
     if isinstance(units, Refusal):
         return False
     op, amount = _TYPES[type(command)], Number(units, state.funds.assets[command.asset].decimals)
-    state.writer.changed(TRANSFERRED, op, known.account, command.asset, amount, known.reference, known.to_account, True)
+    state.writer.paid(TRANSFERRED, op, known.account, command.asset, amount, known.reference, known.to_account, True)
     return True
 
 
@@ -99,9 +101,9 @@ def _repeat_list(state: State, command: TransferList, _known: AnsweredTransfer) 
 
 def _tell_legs(state: State, command: TransferList, moved: list[int], is_duplicate: bool) -> None:
     for place, leg in enumerate(command.legs):
-        amount = Number(moved[place], state.funds.assets[leg.asset].decimals)
+        amount = moved[place], state.funds.assets[leg.asset].decimals
         terms = leg.op, leg.account, leg.asset, amount, command.reference, leg.to_account
-        state.writer.changed(TRANSFERRED, *terms, is_duplicate, command.account, place + 1, len(moved))
+        state.writer.paid(TRANSFERRED, *terms, is_duplicate, command.account, place + 1, len(moved))
 
 
 def _checked(state: State, op: TransferType, account: str, asset: str, amount: Number) -> int | Refusal:

@@ -56,6 +56,7 @@ from raftbook.vocabulary.fields import (
     Word,
     fields_of,
 )
+from raftbook.vocabulary.payment_bytes import read_payment
 from raftbook.vocabulary.records import HoldRecord, Leg
 from raftbook.vocabulary.stamp_bytes import (
     REFUSED,
@@ -178,6 +179,12 @@ def decode_command(raw: bytes, feature_level: int = NEWEST_LEVEL) -> Command:
     `encode_command(decode_command(raw)) == raw` for every result that is not Malformed. At a lower `feature_level`, it
     decodes the bytes as releases of that level did.
     """
+    payment: Command | None = read_payment(raw, COMMAND_VERSION) if feature_level >= LEDGER_LEVEL else None
+    return decode_any(raw, feature_level) if payment is None else payment
+
+
+def decode_any(raw: bytes, feature_level: int) -> Command:
+    """As `decode_command`, without the shortcut for payments."""
     most_bytes = MAX_COMMAND_BYTES if feature_level >= LONG_COMMANDS_LEVEL else _MAX_BYTES_WITHOUT_LISTS
     if len(raw) > most_bytes and feature_level >= WORDING_LEVEL and raw[2:4] in _LONG_TYPES:
         most_bytes = MAX_QUESTION_BYTES

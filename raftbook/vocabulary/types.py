@@ -736,6 +736,8 @@ class Number(NamedTuple):
     def in_lowest_terms(self) -> Number:
         """The same number with no more decimals than it needs: equal numbers have equal lowest terms. O(decimals)."""
         mantissa, decimals = self
+        if decimals == 0 or mantissa % 10:
+            return self
         while decimals > 0 and mantissa % 10 == 0:
             mantissa //= 10
             decimals -= 1
