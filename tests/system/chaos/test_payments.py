@@ -1,0 +1,145 @@
+"""Apps pay, hold and repeat old references, while nodes are killed, and histories lag, get lost and are rebuilt.
+
+The exchange keeps only 50 references here, so nearly each repeat is known only to the histories.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import signal
+import time
+from collections import Counter
+from contextlib import closing, suppress
+from decimal import Decimal
+from itertools import count, groupby
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftbook.basics.file_names import HISTORY_PATH
+from raftbook.client import RaftbookClient
+from raftbook.cluster.config.cluster import LimitsConfig
+from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
+from raftbook.cluster.member.storage_folder import StorageFolder
+from raftbook.cluster.replication.network.binding import new_cluster_id
+from raftbook.errors import RaftbookError
+from raftbook.extras.simulator.ledger_workload import LedgerFlow
+from raftbook.records.history.store import Store
+from raftbook.state_machine import StateMachine
+from raftbook.vocabulary import RawRun, encode_command, encode_entry
+from raftbook.vocabulary.commands import RaiseLevel, WaiveReferences
+from raftbook.vocabulary.types import NEWEST_LEVEL
+from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.campaign
+
+ACCOUNTS = ("ann", "bob", "cat")
+FAULTS = ("kill", "kill all", "lag", "lose the history", "lose the disk")
+
+
+def begin_with_a_tiny_table(cluster, draw):
+    """No setting makes the table smaller, so the nodes begin with such a snapshot."""
+    state, voters, cluster_id = StateMachine(), tuple(cluster.node_ids), new_cluster_id(draw)
+    state.exchange.registry.closed.kept = 1
+    founding = map(encode_command, [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in cluster.config.nodes)])
+    state.apply(1, encode_entry(time.time_ns(), [RawRun(CONFIGURATION_ORIGIN, 1, tuple(founding))]))
+    state.advance(1, voters, cluster_id)
+    for node_id in voters:
+        folder = cluster.data_folder(node_id)
+        with closing(StorageFolder.open(folder, cluster.config.cluster.name, node_id, "os")) as storage:
+            storage.snapshots.write(1, 1, state.to_snapshot())
+            storage.snapshots.adopt(1, 1)
+            storage.journal.reset(1, 1, voters)
+            storage.wal.record_voter(True)
+            storage.begin_anew(cluster_id, voters)
+        (folder / HISTORY_PATH).parent.mkdir()
+        with closing(Store(folder / HISTORY_PATH, is_durable=False)) as store:
+            store.add(1, [], state.chain_digest)
+
+
+async def keep_paying(client, flow, reports):
+    while True:
+        commands = [one for _ in range(5) if not isinstance(one := flow.command(time.time_ns()), WaiveReferences)]
+        with suppress(RaftbookError):  # The flow repeats some of these later, as an app would.
+            reports += await client.submit_many(commands, wait_s=2)
+        await asyncio.sleep(0.02)
+
+
+def children_of(process_id):
+    files = Path(f"/proc/{process_id}/task").glob("*/children")
+    return [int(child) for file in files for child in file.read_text().split()]
+
+
+async def suffer(cluster, fault, node_id):
+    if fault == "lag":
+        stopped = children_of(cluster.process_id(node_id))
+        assert stopped
+        for sent, pause_s in ((signal.SIGSTOP, 3), (signal.SIGCONT, 0)):
+            for child in stopped:
+                with suppress(ProcessLookupError):
+                    os.kill(child, sent)
+            await asyncio.sleep(pause_s)
+        return
+    victims = cluster.node_ids if fault == "kill all" else [node_id]
+    cluster.kill(*victims)
+    cluster.wait_for_history_to_end(node_id)
+    if fault.startswith("lose"):
+        shutil.rmtree(cluster.data_folder(node_id) / ("history" if fault == "lose the history" else ""))
+    await asyncio.sleep(0.5)
+    cluster.start(*victims)
+
+
+def payment_of(event):
+    return event.get("list_account", event["account"]), event["reference"], event.get("leg")
+
+
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 6))])
+async def test_no_payment_counts_twice_no_list_runs_in_part_and_all_money_adds_up(tmp_path, seed):
+    draw, reports, probes = Random(seed), [], count()
+    with PreparedCluster(tmp_path, limits=LimitsConfig(snapshot_entries=100, log_retain_entries=10)) as cluster:
+        begin_with_a_tiny_table(cluster, draw)
+        await cluster.start_and_elect()
+        urls = [*cluster.urls.values()]
+        clients = [RaftbookClient(urls[at:] + urls[:at]) for at in range(len(ACCOUNTS))]
+        client = clients[0]
+
+        async def pays(node_id):
+            report = await client.at(cluster.url(node_id)).deposit("probe", "USD", 1, reference=next(probes))
+            return report["status"] == "accepted"
+
+        async with asyncio.TaskGroup() as tasks:
+            flows = [LedgerFlow(Random(f"{seed} {account}"), account) for account in ACCOUNTS]
+            payers = [tasks.create_task(keep_paying(*pair, reports)) for pair in zip(clients, flows, strict=True)]
+            for fault in draw.sample(FAULTS, len(FAULTS)):
+                wanted = len(reports) + 200
+                await until(lambda wanted=wanted: len(reports) > wanted, "payments", deadline_s=DEADLINE_S)
+                await suffer(cluster, fault, draw.choice(cluster.node_ids))
+                for one in cluster.node_ids:
+                    awaited = f"{one} to pay after: {fault}"
+                    await until(lambda one=one: pays(one), awaited, deadline_s=DEADLINE_S, ignoring=(RaftbookError,))
+            for payer in payers:
+                payer.cancel()
+
+        await cluster.wait_for_equal_state(deadline_s=DEADLINE_S)
+        assert (await client.verify()).agree
+        paid, (totals,), holds = await client.transfers(), await client.money(), await client.holds()
+        balances = await client.balances()
+        await asyncio.gather(*(one.aclose() for one in clients))
+
+    assert [name for name, times in Counter(map(payment_of, paid)).items() if times > 1] == []
+    for _, legs in groupby((one for one in paid if "leg" in one), lambda one: payment_of(one)[:2]):
+        numbers = [(one["leg"], one["leg_count"]) for one in legs]
+        assert numbers == [(number, len(numbers)) for number in range(len(numbers), 0, -1)]
+    told = [event for report in reports for event in report["events"] if event["event"] == "transferred"]
+    assert {*map(payment_of, told)} <= {*map(payment_of, paid)}
+    signs = {"deposit": 1, "withdraw": -1, "transfer": 0}
+    came_in = sum(signs[one["op"]] * Decimal(one["amount"]) for one in paid)
+    assert came_in == Decimal(totals["net_deposits"]) == sum(Decimal(one["balance"]) for one in balances)
+    assert {hold["status"] for hold in holds} == {"open"}
+    first_at = {payment_of(one): at for at, one in enumerate(reversed(paid))}
+    old = [one for one in told if one.get("duplicate") and first_at[payment_of(one)] < len(paid) // 10]
+    assert any(one["log_index"] > paid[len(paid) // 2]["log_index"] for one in old), "no history had to answer"
