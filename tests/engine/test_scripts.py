@@ -176,6 +176,7 @@ def test_the_scripts_cover_time_driven_events():
         "order_canceled",
         "order_triggered",
         "order_activated",
+        "order_restated",
         "indicative_changed",
         "account_changed",
         "hold_changed",
