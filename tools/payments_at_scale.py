@@ -6,6 +6,7 @@ A client sends transfers with random references among 10,000 accounts. Each stre
 has caught up. Processor time and memory are those of all the node's processes.
 """
 
+# ruff: noqa: T201
 from __future__ import annotations
 
 import asyncio

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from functools import partial
-from typing import Final
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -20,8 +19,6 @@ from raftbook.serving.extras import BINANCE_PATHS
 from raftbook.serving.server.conversation import Upgrade, is_handshake
 from raftbook.serving.server.entrance import Interface
 from raftbook.serving.service.on_node import NodeExchangeService
-
-PATHS: Final = BINANCE_PATHS
 
 
 def binance_api(
@@ -46,4 +43,4 @@ def binance_api(
         else:
             await http_api(scope, receive, send)
 
-    return Interface(PATHS, serve, [*http_api.routes.values()], refusal)
+    return Interface(BINANCE_PATHS, serve, [*http_api.routes.values()], refusal)

@@ -15,7 +15,6 @@ from starlette.responses import HTMLResponse, Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.extras.binance import api as binance
 from raftbook.extras.binance import ws_api
 from raftbook.extras.binance.common.errors import UNSUPPORTED, BinanceError
 from raftbook.extras.binance.http_api import refusal
@@ -29,6 +28,7 @@ from raftbook.extras.sandbox.nodes.connection_rules import ConnectionRules
 from raftbook.extras.sandbox.nodes.conversation import FaultySocket, SandboxConversation, Setting
 from raftbook.extras.sandbox.nodes.limits import BinanceLimits
 from raftbook.extras.sandbox.nodes.service import SandboxService, clock_ahead_ns
+from raftbook.serving.extras import BINANCE_PATHS
 from raftbook.serving.server.conversation import (
     GOING_AWAY,
     POLICY_VIOLATION,
@@ -266,7 +266,7 @@ def _is_for_binance(scope: Scope) -> bool:
 
 
 def _is_path_of_binance(path: str) -> bool:
-    return f"{path}/".startswith(binance.PATHS)
+    return f"{path}/".startswith(BINANCE_PATHS)
 
 
 def _error(scope: Scope, fault: Fault) -> Exception:
