@@ -202,7 +202,7 @@ class ClusterConnection:
         self.nodes.is_gateway = "shards" in (cluster := cast("Cluster", answer.document))
         return cluster
 
-    async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters, **_: bool) -> str:
+    async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> str:
         """Returns the note that a majority of `voters` has signed."""
         if not self.nodes.are_known:
             await self.learn_voters()

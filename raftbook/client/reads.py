@@ -661,7 +661,7 @@ class Reads(Connected):
         Raises ProblemError if a majority refuses with the same code, or if the only reachable node reports such a
         refusal. Otherwise it raises NoQuorumError if no majority signs the same text.
         """
-        return await self._connection.signed(path, parameters, Voters.parse(voters), asks_all=True)
+        return await self._connection.signed(path, parameters, Voters.parse(voters))
 
     async def fix_sessions(self, *, account: AccountLike = UNSET, **read: Unpack[ReadOptions]) -> Table[FixSession]:
         """Returns the trading and drop copy sessions with their numbers, sorted by their CompIDs."""

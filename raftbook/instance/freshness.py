@@ -42,7 +42,7 @@ class Freshness:
         """The time at which the last nonce was made, and the second that the voters have signed with it."""
         self._first: tuple[Moment, int] | None = None
         """The same for the nonce from which the drift is measured."""
-        self._wall_ahead_s = self._interval_s = 0.0
+        self._valid_from = self._wall_ahead_s = self._interval_s = 0.0
         self._newest = 0
         self._least_delay_s = inf
 
@@ -55,8 +55,14 @@ class Freshness:
     def needs_nonce(self) -> bool:
         return self._asked is None or self.is_void or self._asked.age_s >= self._interval_s
 
+    def can_date(self, moment: Moment) -> bool:
+        """Whether the age of `moment` is known: the clock has had no gap since then."""
+        return not self.is_void and moment.loop_s >= self._valid_from
+
     def prove(self, asked: Moment, second: int | None) -> None:
         """Notes that the voters have signed a nonce from the time `asked`, in this `second` of log time."""
+        if self.is_void:
+            self._valid_from = asked.loop_s
         self._asked, self._second, self._least_delay_s = asked, second, inf
         self._wall_ahead_s = _wall_ahead_s()
         if second is None:

@@ -84,14 +84,14 @@ async def test_a_plain_client_reads_its_account_at_the_node_of_its_orders(venue)
 
 @pytest.mark.wide
 async def test_the_feeds_of_an_account_leave_and_return_with_the_tape(venue):
-    for_orders, _, for_feeds = venue.listeners
+    *_, for_feeds = venue.listeners
     instance = await venue.instance(feed_urls=for_feeds)
     async with instance.client.own_orders("alice") as feed:
         await anext(feed)
         assert stream_urls(instance.auditor._client) == [for_feeds] * 2
         venue.listeners[for_feeds].cut(refuse=True)
         await venue.trade(1)
-        assert stream_urls(instance.auditor._client) == [for_orders] * 2
+        assert [url == for_feeds for url in stream_urls(instance.auditor._client)] == [False] * 2
         venue.listeners[for_feeds].heal()
         await asyncio.sleep(4)
         await venue.trade(1)

@@ -42,10 +42,14 @@ async def test_checkpoints_must_be_new_and_keep_pace():
 
 @pytest.mark.parametrize("cause", ["sleep", "the clock stood still"])
 async def test_a_nonce_is_void_after_a_gap_that_the_loop_has_not_seen(monkeypatch, cause):
-    one, wall = proven(), time.time
+    one, wall, confirmed = proven(), time.time, Moment.ago(0)
     assert (one.is_void, one.needs_nonce) == (False, False)
     suspend_for_an_hour(monkeypatch) if cause == "sleep" else monkeypatch.setattr(time, "time", lambda: wall() + 2)
     assert (one.is_void, one.needs_nonce, one.is_current(SECOND, LIE)) == (True, True, False)
+
+    await asyncio.sleep(1)
+    one.prove(Moment.ago(0), SECOND + 3600)
+    assert (one.can_date(confirmed), one.can_date(Moment.ago(0))) == (False, True)
 
 
 async def test_a_checkpoint_from_the_future_brings_the_next_nonce_forward():
