@@ -61,13 +61,15 @@ def outline(holder, path="", depth=3):
 
 
 @pytest.mark.wide
-@pytest.mark.parametrize("kind", ["sessions", "venue", "limits", "adjustments", "stamps"])
+@pytest.mark.parametrize("kind", ["sessions", "venue", "limits", "adjustments", "stamps", "retries"])
 def test_a_restored_exchange_has_the_same_numeric_fields_and_collection_sizes_as_the_original(all_logs, kind):
     """This finds an omitted field even if no later command of the log reads it."""
     log = all_logs[f"level-{NEWEST_LEVEL}-{kind}"]
     machine = state_machine(log.closed_orders_kept)
     for index, raw in enumerate(log.raw_entries, 1):
         machine.apply(index, raw)
+    limits = machine.exchange.registry.limits
+    limits.used_until = limits.in_use(machine.exchange.time)  # A time that has passed is no part of the state.
     before, after = (set(outline(one.exchange)) for one in (machine, StateMachine.from_snapshot(machine.to_snapshot())))
     assert {"adjustments.previous_trades", "catalog.wordings"} <= {name for name, _ in before}
     assert {name for name, _ in before ^ after if not name.startswith(NOT_STATE)} == set()
