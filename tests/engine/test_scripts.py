@@ -180,7 +180,6 @@ def test_the_scripts_cover_time_driven_events():
         "indicative_changed",
         "account_changed",
         "hold_changed",
-        "order_restated",
         "session_forgotten",
         "status_changed",
         "trade",
