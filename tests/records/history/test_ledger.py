@@ -200,7 +200,7 @@ def test_a_duplicated_deposit_makes_the_ledger_balances_of_its_asset_unknown(tmp
 def test_converting_an_old_format_file_fills_in_missing_ledger_balances(tmp_path, monkeypatch):
     monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
-    write_earlier_file(path, played.items(60), 60, items_per_block=20)
+    write_earlier_file(path, played.items(60), 60, items_per_block=10)
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         before = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
         while not store.is_converted:
