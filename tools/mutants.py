@@ -336,12 +336,12 @@ def drop_element(node: libcst.Tuple | libcst.List | libcst.Set) -> Iterator[libc
 
 
 DROPS: Final[OPERATORS_TYPE] = (
-    (libcst.BooleanOperation, drop_condition),
-    (libcst.Comparison, drop_bound),
-    (libcst.CompFor, drop_filter),
-    (libcst.BinaryOperation, drop_term),
-    (libcst.Call, drop_limit),
-    *((kind, drop_element) for kind in (libcst.Tuple, libcst.List, libcst.Set)),
+    (libcst.BooleanOperation, "drop", drop_condition),
+    (libcst.Comparison, "drop", drop_bound),
+    (libcst.CompFor, "drop", drop_filter),
+    (libcst.BinaryOperation, "drop", drop_term),
+    (libcst.Call, "drop", drop_limit),
+    *((kind, "drop", drop_element) for kind in (libcst.Tuple, libcst.List, libcst.Set)),
 )
 
 
