@@ -21,7 +21,8 @@ from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.stamping import final_problem
 from raftbook.vocabulary.codes import NONE
-from raftbook.vocabulary.events import Event
+from raftbook.vocabulary.commands import TransferList
+from raftbook.vocabulary.events import Event, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.records import Instrument
 
@@ -121,6 +122,9 @@ def is_own(execution: Execution, caller: Caller) -> bool:
     if execution.orders:
         return caller.is_for(execution.orders[0].account)
     last = execution.last_event()
+    if isinstance(last, Rejection) and isinstance(last.command, TransferList):
+        # The refusal repeats all legs, and may say how much a payer has.
+        return all(map(caller.is_for, [last.command.account, *[leg.account for leg in last.command.legs]]))
     return last is not None and not is_public(last) and _concerns(last, caller)
 
 

@@ -54,6 +54,7 @@ MOST_SUGGESTIONS: Final = 3
 """The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
+type _Funding = Deposit | SetCredit | Transfer | TransferList | Hold | CorrectPayment | PayDividend
 FUNDING: Final = (Deposit, SetCredit, Transfer, TransferList, Hold, CorrectPayment, PayDividend)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
 CHECKED_AFTERWARDS: Final = frozenset((*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
@@ -123,7 +124,7 @@ class KnownAccounts:
         hint = f"did you mean {' or '.join(near)}?" if near else "check the name, unless the account is new"
         return f"the exchange has not seen the account {name}; {hint}"
 
-    def of_funding(self, command: Deposit | SetCredit | Transfer | CorrectPayment | PayDividend) -> str | None:
+    def of_funding(self, command: _Funding) -> str | None:
         """Returns the warning about the unknown accounts that a command would fund. Call it before the command runs."""
         return "\n".join(filter(None, map(self.warning, _funded(command)))) or None
 
@@ -263,7 +264,7 @@ def _is_cancel(command: Submission) -> bool:
     return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
 
 
-def _funded(command: Deposit | SetCredit | Transfer | TransferList | Hold | CorrectPayment | PayDividend) -> list[str]:
+def _funded(command: _Funding) -> list[str]:
     """Returns the accounts that the command could create. With `allow_debt`, these include the payer."""
     if isinstance(command, Deposit | SetCredit):
         return [command.account]

@@ -142,6 +142,19 @@ async def test_reports_of_rejections_and_mass_cancels_are_visible_only_to_their_
         assert_refused(await bob.get(where), 404, "not_held")
 
 
+async def test_the_owner_of_a_refused_list_does_not_learn_what_another_payer_has(venue, alice, admin):
+    await admin.post("/v1/assets", json={"asset": "GOLD", "decimals": 0})
+    for payer, status in (("alice", 200), ("bob", 404)):
+        leg = {"op": "withdraw", "account": payer, "asset": "GOLD", "amount": "1"}
+        refused = await admin.post("/v1/transfer-lists", json={"account": "alice", "reference": payer, "legs": [leg]})
+        report = refused.json()["report"]
+        assert report["detail"] == f"leg 1 of 1, for {payer}: only 0 GOLD is free"
+        where = f"/v1/submissions/{report['origin']}/{report['origin_sequence']}"
+        assert (await alice.get(where)).status_code == status
+        async with venue.client(BOTH) as both:
+            assert (await both.get(where)).json() == report
+
+
 async def test_a_trader_can_poll_a_report_that_is_still_pending(venue, alice):
     venue.service.stall()
     pending = (await alice.post("/v1/orders", json=order(), params={"wait": "pending"})).json()
