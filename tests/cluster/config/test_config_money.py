@@ -75,6 +75,7 @@ def test_assets_are_added_before_the_instruments_and_deposits_after():
         (ASSETS + DEPOSIT.replace("100000", "0.00001"), "[[deposits]] no. 1: USDT has 4 decimals"),
         (ASSETS + DEPOSIT.replace("100000", "many"), "amount: 'many' is not a decimal number"),
         (ASSETS + DEPOSIT.replace("100000", "0"), '[[deposits]] no. 1: amount: "0" is not above zero'),
+        (ASSETS + DEPOSIT + "searched_index = 1\n", "searched_index"),
         (
             ASSETS + DEPOSIT.replace("alice", "a b"),
             "account: 'a b' is not a valid identifier",
