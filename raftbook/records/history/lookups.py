@@ -52,6 +52,8 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
     from_list_id: int = 0
     reference: str | None = None
     """For transfers and holds: the reference, which one of `accounts` must own."""
+    readable: tuple[str, ...] | None = None
+    """For transfers with a `reference`: the accounts of the caller's key. A list may have legs of other accounts."""
 
 
 class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):

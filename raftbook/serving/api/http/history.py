@@ -263,8 +263,10 @@ class HistoryHandlers(Handlers):
 
         Without `account`, the answer has the transfers of all accounts that the caller's key is for.
         With `reference`, it has that payment: a transfer, the legs of a list, or the capture of a hold.
+        A key gets only the legs that involve one of its accounts.
         """
-        accounts = caller_of(request.scope).accounts_for(query["account"])
+        caller = caller_of(request.scope)
+        accounts = caller.accounts_for(query["account"])
         return await answer_from_history(
             self._service,
             query,
@@ -272,6 +274,7 @@ class HistoryHandlers(Handlers):
             _event_document,
             accounts=accounts,
             reference=of_reference(query, accounts),
+            readable=caller.accounts_for(None),
         )
 
     @read_endpoint("/v1/settlements", list[PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)

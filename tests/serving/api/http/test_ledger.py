@@ -213,6 +213,16 @@ class TestRoleMoney:
                 found.append((await client.post(path, json={**body, "reference": key.key_id})).status_code)
         assert found == statuses
 
+    async def test_a_lookup_shows_only_the_legs_that_involve_the_keys_accounts(self, venue):
+        to_cat = {"op": "deposit", **ONE, "account": "cat", "amount": "2"}
+        from_cat = {**PAY_BOB, "account": "cat"}
+        legs = [PAY_BOB, to_cat, from_cat, {**from_cat, "to_account": "alice"}]
+        async with venue.client(self.FOR_ALL) as client:
+            await post(client, "/v1/transfer-lists", {**DEAL, "legs": legs})
+        for key, expected in ((ALICE, [4, 1]), (self.FOR_ALL, [4, 3, 2, 1])):
+            async with venue.client(key) as client:
+                assert [one["leg"] for one in await get(client, "/v1/transfers", **DEAL)] == expected
+
     def test_logs_hide_such_a_key(self):
         text = format_key(self.FOR_ALL)
         assert text.startswith("rb_money_")
