@@ -19,7 +19,7 @@ from cli.common.decimals import NodeDecimals
 from cli.common.diagnosis import remedy_of
 from cli.common.local_engine import ORIGIN, execute
 from cli.common.market_view import MarketView, exchange_of, view_for
-from cli.common.obstacles import check_cluster, refusal_of_key
+from cli.common.obstacles import Right, check_cluster, refusal_of_key, rights_for
 from cli.common.submission import new_client_order_id
 from cli.display.errors import ExitCode, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, wants_table
@@ -39,7 +39,7 @@ from raftbook.formats.json.numbers import average_price, number_text, price_text
 from raftbook.serving.service.order_warnings import warning_of_orders
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.command_bytes import at_level, first_level
-from raftbook.vocabulary.commands import OF_TRADERS, Command, NewOrder
+from raftbook.vocabulary.commands import Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Trade
 from raftbook.vocabulary.types import Number, OrderStatus
 
@@ -63,10 +63,10 @@ _UNKNOWN_TO_A_DRY_RUN: Final = {
 class DryRun:
     """A local exchange that starts with the market in `view`. `now` is in nanoseconds since the epoch.
 
-    `forbidden` maps each account that the API key may not trade for to an error text. Key None means admin commands.
+    `forbidden` maps each right that the API key lacks to an error text.
     """
 
-    def __init__(self, view: MarketView, now: int, forbidden: Mapping[str | None, str] = {}) -> None:
+    def __init__(self, view: MarketView, now: int, forbidden: Mapping[Right, str] = {}) -> None:
         self._forbidden = forbidden
         self.log_index = view.log_index
         self._now = now
@@ -84,8 +84,9 @@ class DryRun:
         exchange = self._exchange
         command = at_level(command, exchange.feature_level)
         level, needed_level = exchange.feature_level, first_level(command)
-        if (detail := self._forbidden.get(_right_for(command))) is not None:
-            return self._refusal("forbidden", detail)
+        for right in rights_for(command):
+            if right in self._forbidden:
+                return self._refusal("forbidden", self._forbidden[right])
         if level < needed_level:
             detail = f"it needs feature level {needed_level}; the cluster has {level}, see `raftbook cluster upgrade`"
             return self._refusal(NotEnabledError.code, detail)
@@ -145,11 +146,6 @@ class DryRun:
             if name not in _UNCERTAIN
             and not (name.endswith("_id") and isinstance(value, int) and value > self._last_known_order_id)
         }
-
-
-def _right_for(command: Command) -> str | None:
-    """Returns the account that the API key must be allowed to trade for, or None if an admin key is needed."""
-    return str(command.account) if isinstance(command, OF_TRADERS) else None
 
 
 def _fee_of(order_id: int, execution: Execution) -> Json:
@@ -254,9 +250,9 @@ def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFo
 async def dry_run_of(commands: Sequence[Command], client: RaftbookClient, access: Access) -> DryRun:
     await check_cluster(client)
     forbidden = {
-        account: detail
-        for account in {*map(_right_for, commands)}
-        if (detail := await refusal_of_key(client, access, account))
+        right: detail
+        for right in {right for command in commands for right in rights_for(command)}
+        if (detail := await refusal_of_key(client, access, *right))
     }
-    allowed = [command for command in commands if _right_for(command) not in forbidden]
+    allowed = [command for command in commands if forbidden.keys().isdisjoint(rights_for(command))]
     return DryRun(await view_for(client, allowed), client.log_time_now, forbidden)

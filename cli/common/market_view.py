@@ -23,22 +23,27 @@ from raftbook.vocabulary.commands import (
     TAIL,
     AddInstrument,
     AddQuestion,
+    Capture,
     Command,
+    Hold,
     NewList,
+    Release,
     SetStatus,
     Settle,
 )
 from raftbook.vocabulary.fields import Amount, Word
-from raftbook.vocabulary.records import AccountRecord, Instrument
+from raftbook.vocabulary.records import AccountRecord, HoldRecord, Instrument
 from raftbook.vocabulary.snapshot_rows import OrderRow
 from raftbook.vocabulary.types import (
     FEE_DECIMALS,
     HUNDRED_PERCENT,
+    LEDGER_LEVEL,
     MAX_INTEGER,
     NEWEST_LEVEL,
     PERCENT_DECIMALS,
     STOPS_LEVEL,
     AccountStatus,
+    HoldStatus,
     ListType,
     Number,
     OrderStatus,
@@ -62,6 +67,7 @@ class MarketView(NamedTuple):
     `books` maps a symbol to its order-by-order (L3) book, and `last_prices` to its last trade price. `accounts` are the
     accounts that the commands name, and `orders` are their orders in every status. `balances` and `positions` are also
     theirs, and are filled only if assets are involved. `limits` has `set_account_limits` fields for the venue and them.
+    `holds` are the open holds of the accounts for which a command makes or ends one.
 
     `unsized_exits` has (account, client order id) of the exit orders of lists that are entered without a quantity. It
     is taken from the commands, because the API does not show this.
@@ -78,6 +84,7 @@ class MarketView(NamedTuple):
     unsized_exits: Collection[tuple[str, str]] = ()
     positions: Sequence[Mapping[str, Any]] = ()
     limits: Sequence[Mapping[str, Any]] = ()
+    holds: Sequence[Mapping[str, Any]] = ()
 
     @property
     def log_index(self) -> int:
@@ -112,7 +119,8 @@ def _named_symbols(commands: Sequence[Command], orders: Iterable[Mapping[str, An
 async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> MarketView:
     """Fetches the part of the market that these commands can affect."""
     cluster: Mapping[str, Any] = await client.cluster()
-    accounts = {str(account) for command in commands if (account := getattr(command, "account", None)) is not None}
+    parts = [part for command in commands for part in (command, *getattr(command, "legs", ()))]
+    accounts = {str(account) for part in parts if (account := getattr(part, "account", None)) is not None}
     orders: list[Any] = []
     for account in sorted(accounts):
         orders += await client.orders(account=account, status="all")
@@ -150,8 +158,11 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     if is_gateway:
         return view
     view = view._replace(accounts=[await client.account(account, ended=0) for account in sorted(accounts)])
-    is_about_money = any(hasattr(command, "asset") or getattr(command, "quote_asset", None) for command in commands)
-    if not is_about_money and not any("quote_asset" in instrument for instrument in instruments):
+    is_about_money = any(hasattr(part, "asset") or getattr(part, "quote_asset", None) for part in parts)
+    with_holds = {one.account for one in commands if isinstance(one, Hold | Capture | Release)}
+    if view.feature_level >= LEDGER_LEVEL:
+        view = view._replace(holds=[hold for name in sorted(with_holds) for hold in await client.holds(account=name)])
+    if not is_about_money and not with_holds and not any("quote_asset" in instrument for instrument in instruments):
         return view
     holders = sorted(accounts) if any("cap_price" in instrument for instrument in instruments) else []
     return view._replace(
@@ -285,12 +296,18 @@ def _let_wait(order: Order, json: Mapping[str, Any], book: OrderBook) -> None:
 
 
 def _give_money(exchange: Exchange, view: MarketView) -> None:
-    """Sets the balances, positions, fees and status of the user's accounts. Other traders' orders stay unfunded."""
+    """Sets the balances, holds, positions, fees and status of the user's accounts. Others' orders stay unfunded."""
     for balance in view.balances:
         decimals = exchange.assets[balance["asset"]].decimals
         own = exchange.registry.account(balance["account"]).balance(balance["asset"])
         own.amount = _units(balance["balance"], decimals)
         own.credit_limit = _units(balance["credit_limit"], decimals)
+    for hold in view.holds:
+        terms = hold["account"], hold["reference"], hold["asset"], _number(hold["amount"])
+        record = HoldRecord(
+            *terms, HoldStatus.OPEN, hold["created_at"], hold.get("to_account"), hold.get("expire_time")
+        )
+        exchange.funds.add_hold(exchange.registry.account(hold["account"]), record)
     for held in view.positions:
         listing, name = exchange.books[held["symbol"]].listing, held["account"]
         settlement, contract = listing.settlement, listing.contract

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, cast
 
 from cli.common.diagnosis import why_no_quorum
+from raftbook.client.transport.answers import document_of
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.vocabulary.types import Role
+from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, Command, Deposit, TransferList
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, TransferType
 
 if TYPE_CHECKING:
     from cli.common.access import Access
     from raftbook.client import RaftbookClient
+
+type Right = tuple[Role, str | None]
+"""A role, and the account that a key must have it for."""
 
 
 async def check_cluster(client: RaftbookClient) -> None:
@@ -27,8 +32,22 @@ async def check_cluster(client: RaftbookClient) -> None:
         raise RaftbookError(f"nothing would be executed now; the disk is full at {', '.join(full)}; free some space")
 
 
-async def refusal_of_key(client: RaftbookClient, access: Access, account: str | None) -> str | None:
-    """Returns why the key may not trade for `account`, or None if it may. Without an account, it checks admin rights.
+def rights_for(command: Command) -> list[Right]:
+    """Returns the rights that a key needs to submit `command`."""
+    if isinstance(command, OF_TRADERS):
+        return [(Role.TRADE, command.account)]
+    if not isinstance(command, OF_MONEY):
+        return [(Role.ADMIN, None)]
+    legs = command.legs if isinstance(command, TransferList) else ()
+    if isinstance(command, Deposit) or any(leg.op is TransferType.DEPOSIT for leg in legs):
+        return [(Role.MONEY, ALL_ACCOUNTS)]
+    return [(Role.MONEY, payer.account) for payer in (command, *legs)]
+
+
+async def refusal_of_key(
+    client: RaftbookClient, access: Access, needed: Role, account: str | None = None
+) -> str | None:
+    """Returns why the key lacks the role `needed` for `account`, or None if it has it.
 
     Only a node knows whether keys are required, and which accounts a key has. So this function sends a read request
     that needs the same rights as the command, and sees whether the node refuses it.
@@ -37,10 +56,13 @@ async def refusal_of_key(client: RaftbookClient, access: Access, account: str | 
 
     if access.api_key is None:
         return None  # No check is needed without a key: if keys are required, the caller's own reads fail as well.
-    key, needed = parse_key(access.api_key), Role.ADMIN if account is None else Role.TRADE
+    key = parse_key(access.api_key)
     try:
         if not key.role.includes(needed):
             await client.keys()  # This read needs an admin key, if keys are required.
+        elif account == ALL_ACCOUNTS and key.role is not Role.ADMIN:
+            if ALL_ACCOUNTS not in cast("dict[str, Any]", document_of(await client.get("/v1/key")))["accounts"]:
+                return "a deposit makes new money, so it needs a key for all accounts"
         elif account is not None and key.role is not Role.ADMIN:
             await client.balances(account=account)
     except ProblemError as problem:

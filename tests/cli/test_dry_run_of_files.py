@@ -16,7 +16,7 @@ from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import Role
 from tests.cli.served_node import served_node
 from tests.client.commands import new
-from tests.support.api_keys import key_of
+from tests.support.api_keys import creation_of, key_of
 from tests.support.contracts import CONTRACTS
 from tests.support.keyed_venue import ADMIN, ALICE, ALICES_READER, KEYS
 
@@ -81,6 +81,32 @@ def test_a_dry_run_checks_blocked_accounts_and_assets_even_if_the_market_uses_no
         tried, real = both(url, lines(new("a", account="eve"), deposit))
     assert outcomes(tried) == outcomes(real) == ["account_blocked", "accepted"]
     assert "does not know which references were used before" in tried.stderr
+
+
+def payment(op, account, reference, **fields):
+    return {"op": op, "account": account, "reference": reference, **fields}
+
+
+FIVE = {"asset": "USD", "amount": "5"}
+FUNDED = (CONTRACTS[0], payment("deposit", "ann", "a", **FIVE), payment("deposit", "eve", "e", **FIVE))
+FROM_EVE = payment("transfer_list", "ann", "list", legs=[{"op": "withdraw", "account": "eve", **FIVE}])
+
+
+def test_a_dry_run_knows_open_holds_and_the_balances_of_legs(both):
+    with served_node(*FUNDED, payment("hold", "ann", "deal", **FIVE)) as url:
+        assert [*map(outcomes, both(url, lines(FROM_EVE)))] == [["accepted"]] * 2
+        ends = lines(payment("capture", "ann", "deal", amount="6"), payment("release", "ann", "deal"))
+        assert [*map(outcomes, both(url, ends))] == [["quantity_too_large", "accepted"]] * 2
+
+
+@pytest.mark.parametrize(
+    ("accounts", "expected"), [("*", ["accepted"] * 3), ("ann", ["accepted", "forbidden", "forbidden"])]
+)
+def test_a_dry_run_lets_a_money_key_do_what_a_node_lets_it(both, accounts, expected):
+    key = key_of(Role.MONEY, "money001")
+    text = lines(payment("hold", "ann", "deal", **FIVE), payment("deposit", "ann", "more", **FIVE), FROM_EVE)
+    with served_node(creation_of(key, accounts), *FUNDED, admin=ADMIN) as url:
+        assert [*map(outcomes, both(url, text, key=key))] == [expected] * 2
 
 
 def test_a_dry_run_checks_the_permissions_of_the_key(both):
