@@ -43,8 +43,8 @@ HOLDS: Final = (
     Column("status", "status"),
     Column("captured", "captured_amount", right=True, rare=True),
     Column("to", "to_account", rank=1, rare=True),
-    Column("expires (UTC)", "expire_time", rank=2, rare=True),
-    Column("since (UTC)", "created_at", rank=3),
+    Column("expires (UTC)", lambda row: moment(row["expire_time"]) if "expire_time" in row else "", rank=2, rare=True),
+    Column("since (UTC)", lambda row: moment(row["created_at"]), rank=3),
 )
 TRANSFERS: Final = (
     Column("time (UTC)", "timestamp", rank=3),

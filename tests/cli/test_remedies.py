@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shlex
 import ssl
 from datetime import UTC, datetime
 
@@ -103,7 +104,7 @@ def test_an_unknown_asset_or_a_blocked_account_gets_a_hint():
     with served_node(*MONEY) as url:
 
         def last_line(typed):
-            result = CliRunner().invoke(app, [*typed.split(), "--url", url])
+            result = CliRunner().invoke(app, [*shlex.split(typed), "--url", url])
             return result.exit_code, result.stderr.strip().rpartition("\n")[2]
 
         near = (1, "raftbook: there is no asset usd; did you mean USD?")
@@ -112,6 +113,8 @@ def test_an_unknown_asset_or_a_blocked_account_gets_a_hint():
         assert last_line("balances --asset usd") == near
         assert last_line("account block alice") == (0, "")
         code, remedy = last_line("submit --symbol SPOT --side buy --quantity 1 --price 1 --account alice")
+        assert (code, "`raftbook account unblock alice`" in remedy) == (1, True)
+        code, remedy = last_line("transfer-list --account bob 'alice transfer 1 USD to bob'")
         assert (code, "`raftbook account unblock alice`" in remedy) == (1, True)
 
 
@@ -143,3 +146,14 @@ async def test_a_host_name_mismatch_error_lists_the_names_in_the_certificate(tmp
     assert "is not valid for localhost, only for " in result.stderr
     assert all(host in result.stderr for host in ("10.0.0.7", "exchange.example"))
     assert "--ca-file" not in result.stderr
+
+
+def test_the_table_of_holds_shows_the_expiry_in_80_columns():
+    hold = "hold 50 USD --account alice --to bob --reference deal-17 --expire-time 2099-01-01T00:00:00Z"
+    with served_node(*MONEY) as url:
+        assert CliRunner().invoke(app, f"deposit 50 USD --account alice --url {url}").exit_code == 0
+        assert CliRunner().invoke(app, f"{hold} --url {url}").exit_code == 0
+        assert (
+            "2099-01-01 00:00:00"
+            in CliRunner().invoke(app, f"holds -o table --url {url}", env={"COLUMNS": "80"}).stdout
+        )
