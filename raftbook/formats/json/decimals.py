@@ -66,7 +66,8 @@ class Decimals:
                 continue
             units, number = split_units(value)
             if units:
-                if is_money_as_quantity(field, value):
+                # A capture names no asset, so nothing says whether a sign fits its amount.
+                if is_money_as_quantity(field, value) or (field == "amount" and self._asset_of(command) is None):
                     continue
                 symbol = self._symbol_of(command)
                 goods = Goods() if symbol is None else self._goods(symbol)
