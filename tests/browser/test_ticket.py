@@ -320,7 +320,9 @@ async def test_after_an_earlier_outage_the_page_leaves_a_killed_node_at_once(pag
 async def test_the_operator_sees_an_open_hold_and_can_release_it(venue: str, page: Page):
     hold = {"op": "hold", "account": "saver", "asset": "USD", "amount": "4", "reference": "<b>deal</b>"}
     enter(venue, deposit("saver", "10", "s"), hold)
-    await open_with_key(page, f"{venue}/admin#money", "operator")
+    await open_with_key(page, f"{venue}/admin#accounts/saver", "operator")
+    await expect(page.get_by_role("columnheader", name="Held")).to_be_visible()  # The money is in no order.
+    await page.get_by_role("link", name="Money").click()
     shown = row(page, "hold saver <b>deal</b>")
     await expect(shown).to_contain_text("saver<b>deal</b>4")
     await press(shown, "Release")

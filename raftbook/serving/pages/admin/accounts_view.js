@@ -99,7 +99,7 @@ function oneAccount(venue, account) {
   const state = facts();
   /** @type {Table<V1.Balance>} */
   const balances = new Table({
-    columns: [text("Asset", "asset"), amounts("Balance", "balance"), amounts("In orders", "held"), amounts("Credit", "credit_limit"), amounts("Free", "free")],
+    columns: [text("Asset", "asset"), amounts("Balance", "balance"), amounts("Held", "held"), amounts("Credit", "credit_limit"), amounts("Free", "free")],
     key: ({ asset }) => asset,
     actions: (balance) => ({ Withdraw: () => transfer(venue, "withdraw", account, balance.asset), Credit: () => changeCredit(venue, account, balance) }),
     empty: "No money.",
