@@ -185,6 +185,16 @@ async def test_checkpoints_that_are_behind_the_tape_cause_no_request(venue, monk
     assert instance.auditor.status()["checked_trades"] == 4
 
 
+async def test_an_instance_whose_checkpoints_all_look_late_is_stale_only_briefly(venue, monkeypatch):
+    instance = await venue.instance()
+    monkeypatch.setattr(freshness, "OLDEST_S", -1)
+    source, gaps = instance.source, []
+    for _ in range(70):
+        await asyncio.sleep(1)
+        gaps.append(await seconds_until_current(instance))
+    assert (0 < max(gaps) < 3.5, instance.source) == (True, source)
+
+
 @pytest.mark.parametrize("outage_s", [7, 23, 61])
 @pytest.mark.parametrize("is_down", [True, False], ids=["all nodes down", "no majority"])
 async def test_an_instance_is_current_within_3_seconds_after_an_outage(venue, is_down, outage_s):
