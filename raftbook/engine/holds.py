@@ -25,6 +25,7 @@ _CAPTURED: Final = HoldStatus.CAPTURED
 _UNKNOWN: Final = Refusal(
     Reason.UNKNOWN_HOLD, "the account has no hold with this reference; if it is still on its way, send this again later"
 )
+_NO_HOLD: Final = Refusal(Reason.UNKNOWN_HOLD, "this reference is that of a refused hold, or of another payment")
 
 
 def hold(state: State, command: Hold) -> None:
@@ -83,8 +84,9 @@ def _answer_without_open_hold(state: State, command: Capture | Release) -> None:
     known = state.funds.known(command.account, command.reference)
     ended = command.hold if known is None else known.hold
     if ended is None:
-        is_certain = known is not None or covers_forgotten(state, command.searched_index or 0, state.writer.time)
-        _refuse(state, command, _UNKNOWN if is_certain else NOT_SEARCHED, None)
+        is_covered = covers_forgotten(state, command.searched_index or 0, state.writer.time)
+        is_used = known is not None or (is_covered and command.found_terms is not None)
+        _refuse(state, command, _NO_HOLD if is_used else _UNKNOWN if is_covered else NOT_SEARCHED, None)
     elif _repeats_end(command, ended):
         state.writer.paid(HOLD_CHANGED, ended, True)
     else:

@@ -39,17 +39,14 @@ from raftbook.vocabulary.codes import (
     TRANSFERRED,
 )
 from raftbook.vocabulary.event_bytes import (
-    TRUE,
     array_head,
     begins_list,
     borders_of,
     decode_trade,
     encode_plain,
-    field_at,
     kind_at,
     kind_of,
     split_events,
-    text_at,
 )
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, TransferEvent, place_of
 from raftbook.vocabulary.readers.cursor import Cursor
@@ -65,6 +62,7 @@ _ORDER: Final[i64] = place_of(OrderEvent, "order")
 """The position of the field `order`, which is the same in OrderEvent and OrderFilled."""
 _ORDER_ID: Final[i64] = place_of(OrderState, "order_id")
 _DUPLICATE: Final[i64] = place_of(TransferEvent, "duplicate")
+_DUPLICATE_ORDER: Final[i64] = place_of(OrderEvent, "duplicate")
 _REASON: Final[i64] = place_of(OrderEvent, "reason")
 _NOT_STORED: Final = [reason.encode() for reason in (Reason.ICEBERG_REFRESH, Reason.TRAILING, Reason.SELF_TRADE)]
 """The reasons of an `order_restated` that is not stored. For self-trade prevention, a PreventedMatch is."""
@@ -135,9 +133,11 @@ def _is_duplicate_transfer(raw: bytes, begin: i64) -> bool:
 
 def _is_change(event: bytes, kind: i64) -> bool:
     """Whether the history stores this event, whose kind is among ORDER_CHANGES."""
+    cursor = Cursor()
+    cursor.open(event, 0)
     if kind == ORDER_REPLACED:
-        return event[field_at(event, _REASON) + 1] != TRUE  # `duplicate` follows the reason, which is nil.
-    return kind != ORDER_RESTATED or text_at(event, field_at(event, _REASON)) not in _NOT_STORED
+        return not cursor.flag(_DUPLICATE_ORDER)
+    return kind != ORDER_RESTATED or cursor.text(_REASON) not in _NOT_STORED
 
 
 def _ends_hold(item: bytes) -> bool:

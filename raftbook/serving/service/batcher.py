@@ -111,6 +111,7 @@ async def _submit_together(
         searched = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
         commands = [searched.get(at, command) for at, command in enumerate(commands)]
         caller.check_current()
+        check_not_draining(service)
     stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
     when_joined()
     clock = asyncio.get_running_loop().time

@@ -9,6 +9,7 @@ from random import Random
 import pytest
 
 from raftbook.engine import AddAsset, Deposit, Entry, Exchange, Number, Run
+from raftbook.records.history.extent import Span
 from raftbook.records.history.lookups import FindReferences
 from raftbook.records.history.references.buckets import Buckets, entry_of, time_in
 from raftbook.records.history.references.index import IndexFailedError, ReferenceIndex
@@ -58,7 +59,7 @@ class Venue:
         while self.index.step():
             pass
         last = self.exchange.log_index
-        names = [("ann", f"r{number}") for number in range(200)]
+        names = [("ann", f"r{number}") for number in range(1_000)]
         known = self.index.find(FindReferences([*names, ("bob", "r1")], last, waived_index, self.now, last))
         assert {one.value for one in known.found if one} <= {TERMS}
         return known.searched_index, [number for number, one in enumerate(known.found) if one]
@@ -97,6 +98,18 @@ def test_a_search_ends_at_a_gap_until_it_is_waived_or_30_days_old(venue):
     assert venue.search()[0] == 65
 
 
+def test_a_gap_that_is_found_later_ends_a_search_too_even_after_it_has_left_the_history(venue):
+    venue.pay(60)
+    venue.search()
+    venue.store.add_gaps([Span(30, 35)])
+    assert venue.search()[0] == 30
+    while venue.store.remove_before(venue.now):
+        pass
+    assert venue.store.extent.gaps == ()
+    venue.reopen()
+    assert venue.search()[0] == 30
+
+
 def test_retention_removes_no_reference(venue):
     venue.store.before_removal = lambda _, log_index: venue.index.secure(log_index)
     venue.pay(15)
@@ -111,7 +124,7 @@ def test_retention_removes_no_reference(venue):
     "damage",
     [
         "DELETE FROM buckets WHERE number = 3",
-        "UPDATE buckets SET content = substr(content, 1, 9) WHERE number = 3",
+        "UPDATE buckets SET content = substr(content, 1, 7) WHERE number = 3",
         "UPDATE buckets SET content = (SELECT content FROM buckets WHERE number = 2) WHERE number = 3",
     ],
 )

@@ -5,7 +5,7 @@ retention removes something. The index never guesses:
 
 | what happens | what it does |
 |---|---|
-| the history lacks some entries | it notes a *hole*, and reads them if they come later; a search ends at a young hole |
+| the history lacks entries, now or later | it notes a *hole*, which ends a search, and reads them if they come |
 | retention is about to remove entries | it first writes all that it has read |
 | its file is damaged, or belongs to another log | it deletes the file, and starts again |
 | its file cannot be written | it reports that, and opens the file again later |
@@ -90,7 +90,7 @@ class ReferenceIndex:
             with self._using_file() as file:
                 self._stored = msgspec.msgpack.decode(file.note, type=_Note) if file.note else self._stored
         self._through, self._holes = self._stored.through, self._stored.holes
-        self._is_confirmed = False
+        self._is_confirmed = self._has_new_hole = False
         self._waiting: dict[bytes, bytes] = {}
         """The entries that were read, and are not in the file yet, by their keys."""
         self._writing: Iterator[None] | None = None
@@ -124,6 +124,7 @@ class ReferenceIndex:
             if question.current_index is not None and question.current_index < self._stored.witness.log_index:
                 raise self._deleted("it is ahead of the log")
             return None
+        self._note_gaps()
         self._holes = tuple(hole._replace(time=hole.time or question.now) for hole in self._holes)
         young = (hole.span for hole in self._holes if question.now <= hole.time + TRANSFERS_KEPT_NS)
         lacking = next((span for span in young if span.up_to > question.waived_index), None)
@@ -157,7 +158,9 @@ class ReferenceIndex:
         """Does a short piece of work. Returns whether there was any."""
         if not self._confirm():
             return False
-        if self._writing is None and len(self._waiting) >= ENTRIES_PER_BATCH:
+        self._note_gaps()
+        if self._writing is None and (len(self._waiting) >= ENTRIES_PER_BATCH or self._has_new_hole):
+            self._has_new_hole = False
             self._writing = self._write()
         if self._writing is not None:
             if next(self._writing, True):
@@ -175,6 +178,19 @@ class ReferenceIndex:
                 pass
             for _ in self._write():
                 pass
+
+    def _note_gaps(self) -> None:
+        """Notes a hole for each gap that the history has found in a part that was read. `step` stores it."""
+        for gap in self._store.extent.gaps:
+            new = without([gap], Span(self._through, max(self._through, gap.up_to)))
+            for hole in self._holes:
+                new = without(new, hole.span)
+            for span in new:
+                following = first_place_after(self._store.reader(), span.up_to)
+                time = following.timestamp if following else 0
+                if not 0 < time < self._keep_from():
+                    self._holes = tuple(sorted([*self._holes, _Hole(span, time)]))
+                    self._has_new_hole |= self._file is not None
 
     def _next_span(self) -> Span | None:
         """The next log indexes to read: those of a hole that was filled, or else the newest."""
