@@ -13,12 +13,14 @@ import asyncio
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
 
 from raftbook.client import RaftbookClient
+from raftbook.extras.bench.kit.measurement import Bench, Measurement
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
 
 ACCOUNTS = [f"user-{number}" for number in range(10_000)]
@@ -78,25 +80,46 @@ async def stretch(client: RaftbookClient, node: int, make: Callable[[], list[Com
     return f"{make.__name__}: {count / took_s:,.0f} a second, {cost_us:.0f} µs each, {memory_mib(node)} MiB"
 
 
-async def measure(cluster: LocalCluster, millions: int) -> None:
-    cluster.start()
-    await cluster.wait_for_ready("n1", deadline_s=60)
-    node, history = cluster.process_id("n1"), cluster.data_folder("n1") / "history"
-    async with RaftbookClient(cluster.url("n1"), timeout_s=60) as client:
-        await client.add_asset("USD", 2)
-        deposit = {"op": "deposit", "asset": "USD", "amount": 10**9, "reference": "first"}
-        async for _ in client.pipeline({**deposit, "account": account} for account in ACCOUNTS):
-            pass
+@asynccontextmanager
+async def funded_node(folder: Path) -> AsyncIterator[tuple[RaftbookClient, int, Path]]:
+    """Yields a client, the node's process id, and the folder of its history."""
+    with LocalCluster(folder, node_count=1) as cluster:
+        cluster.start()
+        await cluster.wait_for_ready("n1", deadline_s=60)
+        async with RaftbookClient(cluster.url("n1"), timeout_s=60) as client:
+            await client.add_asset("USD", 2)
+            deposit = {"op": "deposit", "asset": "USD", "amount": 10**9, "reference": "first"}
+            async for _ in client.pipeline({**deposit, "account": account} for account in ACCOUNTS):
+                pass
+            yield client, cluster.process_id("n1"), cluster.data_folder("n1") / "history"
+
+
+def bytes_for_each(history: Path, count: int) -> dict[str, float]:
+    sizes = {
+        name: [file.stat().st_size for file in history.glob(f"{name}.sqlite")] for name in ("history", "references")
+    }
+    return {f"{name}_bytes": sum(found) / count for name, found in sizes.items()}
+
+
+async def measure_disk(bench: Bench) -> list[Measurement]:
+    """The part of `make figures`."""
+    async with funded_node(bench.folder) as (client, node, history):
+        await stretch(client, node, transfer, bench.trades)
+        how = f"{bench.trades:,} transfers with random references of 32 characters"
+        return [Measurement("a transfer", how, bytes_for_each(history, bench.trades + len(ACCOUNTS)))]
+
+
+async def measure(folder: Path, millions: int) -> None:
+    async with funded_node(folder) as (client, node, history):
         done = 0
         for end in (300_000, 500_000, *range(1_000_000, millions * 1_000_000 + 1, 1_000_000)):
             print(f"up to {end:,}, {await stretch(client, node, transfer, end - done)}", flush=True)
             done = end
-        for file in history.glob("*.sqlite"):
-            print(f"{file.name}: {file.stat().st_size / done:.0f} bytes for each transfer")
+        print(bytes_for_each(history, done))
         for make in (transfer, hold_and_capture, list_of_ten):
-            print(await stretch(client, node, make, 200_000), flush=True)
+            print(await stretch(client, node, make, 100_000), flush=True)
 
 
 if __name__ == "__main__":
-    with TemporaryDirectory() as name, LocalCluster(Path(name), node_count=1) as one_node:
-        asyncio.run(measure(one_node, int(sys.argv[1]) if sys.argv[1:] else 5))
+    with TemporaryDirectory() as temporary:
+        asyncio.run(measure(Path(temporary), int(sys.argv[1]) if sys.argv[1:] else 5))

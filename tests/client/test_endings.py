@@ -38,6 +38,9 @@ class Connection:
     message_bytes = 0
     accepts_guard = True
 
+    def stay(self):
+        """It follows no proxy anyway."""
+
     def __init__(self, *messages):
         self.url = "http://n1"
         self.sent = []

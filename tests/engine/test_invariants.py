@@ -363,7 +363,7 @@ class TestInvariantCheck:
                 "an open hold has its reference alone",
             ),
             (
-                f"{LEDGER}; f.remember(f.queue[-1]._replace(account='x', reason='expired'))",
+                f"{LEDGER}; f.remember(f.queue[-1]._replace(account='x', reason=Reason.EXPIRED))",
                 "refusals have their own table from level 9 on",
             ),
             (
@@ -384,6 +384,7 @@ class TestInvariantCheck:
         exchange = backed_exchange()
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
+        names["Reason"] = Reason
         names["hold"] = HoldRecord("alice", "h", "USD", Number(0, 0), HoldStatus.OPEN, 0)
         names["invited"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, invitation="a")
         names["signer"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, signing_key="A" * 43)

@@ -24,6 +24,7 @@ from raftbook.extras.bench.kit.measurement import Bench, Measurement, describe_m
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER, run_until_ended
 from tests.support.postgres import INITDB, postgres
 from tests.system import distance
+from tools import payments_at_scale
 from tools.figures.pages import RESULTS, Results
 
 FULL: Final[Mapping[str, Any]] = {"seconds": 10.0, "trades": 500_000, "runs": 3, "days": 1_000}
@@ -93,6 +94,7 @@ PARTS: Final[Mapping[str, Callable[[Bench], Awaitable[list[Measurement]]]]] = {
     "mass events": neighbours.measure_mass_events,
     "copy": _copy,
     "history": lambda bench: history.measure_history(bench._replace(trades=bench.trades // 5)),
+    "payments": payments_at_scale.measure_disk,
     "engine": _engine,
     "age": age.measure_age,
     "distance": _distance,

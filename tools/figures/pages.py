@@ -171,6 +171,8 @@ def _space(of: Figures) -> str:
         ("memory of a resting order", of.plain(("engine", "memory of a resting order"), "order_bytes")),
         ("log for an order, under load", of.plain(_RATE["JSON"], "log_bytes_per_order")),
         ("history for a trade and the orders that it ends", of.plain(("history", trades), "bytes_per_trade")),
+        ("history for a transfer", of.plain(("payments", "a transfer"), "history_bytes")),
+        ("index of references for a transfer", of.plain(("payments", "a transfer"), "references_bytes")),
         (f"a node in the lasting run of {orders} orders: most memory", of.plain(_LASTING, "node_memory_mib")),
         ("its log and its snapshots at the end", of.plain(_LASTING, "log_and_snapshots_mib")),
         ("its history at the end", of.plain(_LASTING, "history_mib")),
@@ -276,8 +278,6 @@ def _distance(of: Figures) -> str:
 
 
 def _plain_calls(of: Figures) -> list[tuple[str, str]]:
-    if _CALLS[1] not in of.results["parts"][_CALLS[0]]:
-        return []
     title = f"calls of `buy()` and `sell()` a second from one Python program, {participants.CALLS_AT_ONCE} at a time"
     return [(title, f"{of.plain(_CALLS, 'orders_per_s')} (`transfer()`: {of.plain(_CALLS, 'transfers_per_s')})")]
 
