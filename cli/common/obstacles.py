@@ -6,7 +6,6 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, cast
 
 from cli.common.diagnosis import why_no_quorum
-from raftbook.client.transport.answers import document_of
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, Command, Deposit, TransferList
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, TransferType
@@ -61,7 +60,7 @@ async def refusal_of_key(
         if not key.role.includes(needed):
             await client.keys()  # This read needs an admin key, if keys are required.
         elif account == ALL_ACCOUNTS and key.role is not Role.ADMIN:
-            if ALL_ACCOUNTS not in cast("dict[str, Any]", document_of(await client.get("/v1/key")))["accounts"]:
+            if ALL_ACCOUNTS not in cast("dict[str, Any]", (await client.get("/v1/key")).document)["accounts"]:
                 return "a deposit makes new money, so it needs a key for all accounts"
         elif account is not None and key.role is not Role.ADMIN:
             await client.balances(account=account)

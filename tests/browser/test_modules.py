@@ -648,7 +648,12 @@ async def test_a_read_key_is_sent_to_the_node_but_trade_and_admin_secrets_stay_i
         }}))""",
         texts,
     )
-    assert dict(zip(Role, told, strict=True)) == {Role.READ: True, Role.TRADE: False, Role.ADMIN: False}
+    assert dict(zip(Role, told, strict=True)) == {
+        Role.READ: True,
+        Role.TRADE: False,
+        Role.MONEY: False,
+        Role.ADMIN: False,
+    }
 
 
 @pytest.mark.parametrize(

@@ -20,6 +20,8 @@ from tests.support.money import MONEY
 SPEC = "EXTRA,price_decimals=2,quantity_decimals=0"
 ORDER = ("--symbol", "ACME", "--side", "buy", "--quantity", "1", "--price", "1")
 
+HOLD = {"op": "hold", "account": "alice", "asset": "USD", "amount": "1", "reference": "open"}
+
 AT_A_NODE = {
     "submit": (*ORDER, "--client-order-id", "a1"),
     "submit --dry-run": (*ORDER, "--client-order-id", "a7"),
@@ -178,8 +180,7 @@ def printed_json(words, arguments, **variables):
 def test_commands_that_need_a_node_print_valid_json(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "lines").write_text(LINE)
-    hold = {"op": "hold", "account": "alice", "asset": "USD", "amount": "1", "reference": "open"}
-    with served_node(*MONEY, hold, signs=True) as url:
+    with served_node(*MONEY, HOLD, signs=True) as url:
         for words, arguments in AT_A_NODE.items():
             printed_json(words, arguments, RAFTBOOK_URL=url)
 

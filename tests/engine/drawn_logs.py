@@ -6,7 +6,9 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from raftbook.engine import ClearBook, CorrectQuestion, RaiseLevel
+from raftbook.extras.simulator.ledger_workload import LedgerFlow
 from raftbook.vocabulary import encode_entry, split_entry
+from raftbook.vocabulary.commands import OF_MONEY, WaiveReferences
 from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
 from tests.engine.adjustment_flow import AdjustmentFlow
 from tests.engine.dense_flow import SYMBOLS
@@ -180,6 +182,18 @@ def exits_log(subject: str, closed_orders_kept: int) -> Log:
     return writer.log(subject)
 
 
+def ledger_log() -> Log:
+    """Payments, lists and holds, with a table so small that it forgets. Each search covers all, and finds nothing."""
+    flow, now = LedgerFlow(Random(1), "ann"), 1
+    writer = Writer(1, now)
+    while writer.count < COMMANDS:
+        command = flow.command(now := now + 10**8)
+        search = {"searched_index": writer.exchange.log_index} if isinstance(command, OF_MONEY) else {}
+        writer.write(now, [command._replace(**search)])
+    writer.write(now, [WaiveReferences()])
+    return writer.log("ledger")
+
+
 def drawn_logs() -> list[Log]:
     logs = [sessions_log(), venue_log(), work_log(), limits_log(), adjustments_log(), upgrade_log(), stamps_log()]
-    return [*logs, exits_log("exits", 100), exits_log("retries", 1)]
+    return [*logs, exits_log("exits", 100), exits_log("retries", 1), ledger_log()]

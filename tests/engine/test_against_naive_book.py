@@ -63,6 +63,7 @@ from tests.engine.limit_flow import OF_AN_UPGRADE, OF_LEVEL_5, OF_LIMITS
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.session_flow import OF_SESSIONS
 from tests.engine.side_by_side import SideBySide
+from tests.engine.test_ledger import ledger_life
 from tests.engine.venue_flow import OF_THE_VENUE
 from tests.support.effort import tries
 from tests.tiers import seeds
@@ -459,7 +460,7 @@ def test_the_random_flow_covers_every_event_kind_and_reason():
     reached += sum((live_with_sessions(seed).reached for seed in range(1, 6)), Counter())
     reached += sum((live_at_a_venue(seed).reached for seed in range(1, 13)), Counter())
     reached += sum((live_with_adjustments(seed).reached for seed in range(2, 9)), Counter())
-    reached += live(1, tight=True, level="5").reached + reached_by_endless_dividends()
+    reached += live(1, tight=True, level="5").reached + reached_by_endless_dividends() + ledger_life(1)
     assert [kind.label for kind in EventKind if not reached[kind.label]] == []
     reasons = {name.partition(": ")[2] for name in reached}
     assert [reason for reason in Reason if reason.value not in reasons] == []

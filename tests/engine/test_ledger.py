@@ -12,6 +12,7 @@ from raftbook.engine import (
     AddAsset,
     CorrectPayment,
     Deposit,
+    Hold,
     HoldEvent,
     Leg,
     Number,
@@ -33,6 +34,7 @@ from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
 
 ACCOUNTS = ("ann", "bob")
+ONE = Number(1, 0)
 
 
 def searched(command, history, up_to, now):
@@ -86,6 +88,8 @@ def ledger_life(seed):
             both.assert_equal_state()
             both.restore()
     assert [*wrong_payments(history)] == []
+    both.apply(now, [WaiveReferences(), SetAccountLimits(None, 1, None), Deposit("cat", MONEY, ONE, "d", None, 10**6)])
+    both.apply(now, [Hold("cat", MONEY, Number(1, 1), name, searched_index=10**6) for name in "ab"])
     return both.reached
 
 

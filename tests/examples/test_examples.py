@@ -61,7 +61,7 @@ def test_a_client_that_is_generated_from_openapi_trades_and_reads_errors(tmp_pat
 def test_the_example_ci_workflow_passes_the_bot_tests_and_the_tests_in_the_docs(tmp_path):
     need(CLIENT["ccxt"])
     _, python, install, test = yaml.safe_load((EXAMPLES / "workflow.yml").read_text())["jobs"]["tests"]["steps"]
-    assert python["with"]["python-version"] == PYTHON
+    assert python["with"]["python-version"] == f"{sys.version_info.major}.{sys.version_info.minor}"
     assert shlex.split(install["run"]) == ["pip", "install", "ccxt", "pytest", "git+$RAFTBOOK_GIT_URL"]
     assert "RAFTBOOK_GIT_URL" in install["env"]
 

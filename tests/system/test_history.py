@@ -99,16 +99,14 @@ async def test_the_history_process_dies_when_its_node_is_killed(make_cluster):
     await cluster.start_and_elect()
     await pasts(cluster)
     node = cluster.process_id("n1")
-    history = os.pidfd_open(int(Path(f"/proc/{node}/task/{node}/children").read_text()))  # noqa: ASYNC240
-    signal.pidfd_send_signal(history, signal.SIGSTOP)
+    history = int(Path(f"/proc/{node}/task/{node}/children").read_text())  # noqa: ASYNC240
+    os.kill(history, signal.SIGSTOP)
     cluster.kill("n1")
     try:
         await asyncio.wait_for(asyncio.to_thread(cluster.wait_for_history_to_end, "n1"), DEADLINE_S)
     except TimeoutError:
-        signal.pidfd_send_signal(history, signal.SIGKILL)
+        os.kill(history, signal.SIGKILL)
         raise
-    finally:
-        os.close(history)
 
 
 async def test_the_api_removes_a_node_only_if_the_node_that_is_asked_has_the_whole_history(make_cluster):

@@ -93,11 +93,14 @@ class VenueFlow(OrderFlow):
             yield self._schedule(symbol)
 
     def _settle(self, statuses: Mapping[str, TradingStatus]) -> Iterator[Command]:
-        """Yields commands that settle the contract and add the next. Some come too early or disagree on the price."""
+        """Yields commands that settle the contract and add the next. Some come too early, or have a wrong price."""
         symbol = self._market.symbol
-        if self._random.random() < 0.2:
+        is_wrong, is_early = self._random.random() < 0.2, self._contract_count % 2 == 0
+        if is_wrong and is_early:
             yield commands.Settle(symbol, Number(0, 0))
         yield commands.SetStatus(symbol, self._random.choice((TradingStatus.HALTED, TradingStatus.ENDED)))
+        if is_wrong and not is_early:
+            yield commands.Settle(symbol, Number(9, 0))
         yield commands.Settle(symbol, Number(self._random.choice((FLOOR_TICKS, 0, 7, CAP_TICKS)), PRICE_DECIMALS))
         yield from self._add_contract(statuses)
 

@@ -42,6 +42,7 @@ def _killed_while_entries_wait(cluster):
     return follower
 
 
+@pytest.mark.interpreted  # It replaces a method of the journal.
 @pytest.mark.parametrize("fault", [_without_vote, _with_an_earlier_term])
 def test_a_node_that_forgets_a_synced_vote_on_restart_is_detected(fault, monkeypatch):
     with SimulatedCluster(seed=3) as cluster:

@@ -53,7 +53,8 @@ def test_a_public_event_names_no_trader(events):
 def test_only_the_listed_event_types_are_hidden_from_all_feeds(events):
     hidden = {event.kind for event, _ in events if not is_public(event) and not accounts_of(event)}
     of_adjustments = {EventKind.ADJUSTMENT_MADE, EventKind.ADJUSTMENT_REJECTED}
-    assert hidden == {EventKind.KEY_CREATED, EventKind.KEY_REVOKED, EventKind.SESSION_REJECTED, *of_adjustments}
+    of_keys = {EventKind.KEY_CREATED, EventKind.KEY_REVOKED}
+    assert hidden == {EventKind.SESSION_REJECTED, EventKind.REFERENCES_WAIVED, *of_keys, *of_adjustments}
 
 
 def test_an_unknown_event_type_is_private():

@@ -5,6 +5,7 @@
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
+#include <semaphore.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdint.h>
@@ -117,6 +118,14 @@ int fdatasync(int descriptor) {
 
 static int64_t wall_clock_ns(const struct timespec *true_time) {
     return (int64_t)true_time->tv_sec * 1000000000 + true_time->tv_nsec + control->clock_offset_ns;
+}
+
+/* Some builds of Python wait for a lock until a time of the wall clock. The kernel knows only the true one. */
+int sem_timedwait(sem_t *semaphore, const struct timespec *deadline) {
+    REAL(sem_timedwait);
+    __int128 at = (__int128)deadline->tv_sec * 1000000000 + deadline->tv_nsec - control->clock_offset_ns;
+    struct timespec true_deadline = {.tv_sec = (time_t)(at / 1000000000), .tv_nsec = (long)(at % 1000000000)};
+    return real(semaphore, &true_deadline);
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {

@@ -6,6 +6,7 @@ import contextlib
 import glob
 import os
 import shutil
+import ssl
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -30,6 +31,7 @@ _SYSTEM_LISTS: Final = (
     "/etc/pki/tls/certs/ca-bundle.crt",  # Fedora and Red Hat.
     "/etc/ssl/ca-bundle.pem",  # SUSE.
     "/etc/ssl/cert.pem",
+    ssl.get_default_verify_paths().openssl_cafile,  # A Python may bring its own.
 )
 _USUAL_ENVIRONMENTS: Final = (
     *(".", "*", "*/*", "../*", "/opt/*", "/opt/*/*", "~/*", "~/*/envs/*", "~/.virtualenvs/*", "~/.pyenv/versions/*"),
