@@ -221,7 +221,7 @@ class SimulatedClient:
     def _limits(self) -> SetAccountLimits:
         """Returns a command that sets limits for all accounts or this one. Most are low enough to refuse orders."""
         choice = self._random.choice
-        return SetAccountLimits(choice((None, self.name)), choice((None, 0, 5, 20)), choice((None, 0, 1, 1, 10)))
+        return SetAccountLimits(choice((None, self.name)), choice((None, 0, 10, 20)), choice((None, 0, 1, 1, 10)))
 
 
 def careful(commands: Iterable[Command], node: SimulatedNode, draw: Random) -> Iterator[Command]:
