@@ -427,7 +427,7 @@ KnownHold = Annotated[HoldRecord, Nested(HoldRecord, "a hold")]
 class Hold(NamedTuple):
     """Sets money aside until it is captured or released. A repeated command with the same `reference` counts once.
 
-    A capture pays it to `to_account`, or withdraws it if there is none. The venue releases it at `expire_time`.
+    A capture pays `to_account`. Without one, it withdraws the money. The venue releases it at `expire_time`.
     """
 
     account: Account

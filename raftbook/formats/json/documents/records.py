@@ -374,7 +374,7 @@ class Adjustment(TypedDict):
 
 
 class Hold(TypedDict):
-    """Money of `account` that is set aside. A capture pays it to `to_account`, or withdraws it if there is none.
+    """Money of `account` that is set aside. A capture pays `to_account`. Without one, it withdraws the money.
 
     A hold that has ended has `ended_at`. If it was captured, it has the `captured_amount`, and the rest is free again.
     """

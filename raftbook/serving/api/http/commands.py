@@ -398,7 +398,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "capture",
         "Accounts",
-        """Pays a hold to its `to_account`, or withdraws it if there is none. A smaller `amount` frees the rest.
+        """Pays a hold to its `to_account`. Without one, it withdraws the money. A smaller `amount` frees the rest.
 
         A repeat counts once. After `hold_ended`, the `status` of the report's `hold` says what has happened.""",
         ("POST", "/v1/holds/capture"),
