@@ -8,7 +8,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, I
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager, nullcontext
 from copy import copy
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self, cast
 
 from msgspec import UNSET
@@ -26,14 +25,13 @@ from raftbook.client.batch_sender import Mode, Terms
 from raftbook.client.order_lines import Lines
 from raftbook.client.outgoing import is_definite
 from raftbook.client.own_account import OwnAccount
-from raftbook.client.own_ids import AccountLike, IdLike
+from raftbook.client.own_ids import AccountLike
 from raftbook.client.pending import PendingCommands
 from raftbook.client.pipelining import Pipeline
 from raftbook.client.session import Session
 from raftbook.client.submitting import Submitting
 from raftbook.client.transport import binary
 from raftbook.client.transport.answers import Answer, document_of
-from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.failures import LostAnswerError
 from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
 from raftbook.client.transport.health import leave_throttling_proxy, watching
@@ -41,7 +39,6 @@ from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.loops import PerLoop
 from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
-from raftbook.client.transport.proxy import dialler_of
 from raftbook.client.transport.search import answering_urls, read_anywhere, send_once
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.slots import LaterRequest, SharedRequest
@@ -49,11 +46,8 @@ from raftbook.client.transport.stream_connection import Encoding, Streams
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
 from raftbook.notary.voters import Voters
 from raftbook.security.signing import MEMBERS_HEADER
-from raftbook.security.tls import client_context
 
 if TYPE_CHECKING:
-    import httpx2
-
     from raftbook.client.documents import Cluster, ReadOptions, Report
 
 READ_WAIT_S: Final = 5.0
@@ -67,44 +61,30 @@ class ClusterConnection:
 
     def __init__(
         self,
-        urls: Iterable[str | Iterable[str]],
-        *,
-        api_key: str | None = None,
-        account: IdLike | None = None,
+        http: HttpExchange,
+        nodes: Nodes,
+        own: OwnAccount,
         timeout_s: float = 10.0,
-        tls_files: tuple[Path | str | None, Path | str | None, Path | str | None] = (None, None, None),
         encoding: Encoding = "json",
-        transport: httpx2.AsyncBaseTransport | None = None,
+        *,
         prefer_leader: bool = True,
         keep_order: bool = True,
-        feed_urls: str | Iterable[str] | None = None,
-        proxy: str | None = None,
     ) -> None:
-        """The parameters are those of RaftbookClient. `tls_files` are its CA, its certificate and its key."""
-        checked_urls = checked_urls_of(urls)
-        for_feeds = checked_urls_of([feed_urls or ()], default=())
-        tls = None
-        if any(map(is_https, checked_urls | for_feeds)) or any(tls_files):
-            tls = client_context(*tls_files)
-        self.nodes = Nodes(list(checked_urls))
-        self.nodes.feed_urls = tuple(random.SystemRandom().sample(list(for_feeds), len(for_feeds)))
-        self.timeout_s = float(timeout_s)
-        self.own = OwnAccount(account, has_key=api_key is not None)
+        """The parameters from `timeout_s` on are those of RaftbookClient."""
+        self.http, self.nodes, self.own, self.timeout_s = http, nodes, own, timeout_s
         self.fetcher = Fetcher()
         self._seed = random.SystemRandom().random()
         """Seeds the shuffle of the nodes' URLs, so that the clients of a failed node spread over the others."""
         self._encoding = encoding
-        self.http = HttpExchange(Authenticator(api_key), tls, transport, dialler_of(proxy, 3 * self.timeout_s))
-        self.http.know(for_feeds | checked_urls)
-        self.http.on_throttled = partial(leave_throttling_proxy, nodes=self.nodes)
-        self.leader = LeaderPreference(self.http, self.nodes, list(checked_urls) if prefer_leader else ())
-        self.pending = PendingCommands(self.http, is_enabled=keep_order)
-        self.http.on_new_members = partial(_learn_members, self.nodes, self._seed)
+        http.on_throttled = partial(leave_throttling_proxy, nodes=nodes)
+        http.on_new_members = partial(_learn_members, nodes, self._seed)
+        self.leader = LeaderPreference(http, nodes, nodes.given if prefer_leader else ())
+        self.pending = PendingCommands(http, is_enabled=keep_order)
         self.feed_pools = PerLoop(FeedPool)
         self._learning = PerLoop(SharedRequest[object])
         self._learning_later = PerLoop(LaterRequest)
-        self.lines = PerLoop(partial(Lines, self.http)) if transport is None else None
-        self.submitting = Submitting(self.http, self.nodes, self.pending, self.lines)
+        self.lines = PerLoop(partial(Lines, http)) if http.has_own_transport else None
+        self.submitting = Submitting(http, nodes, self.pending, self.lines)
 
     async def aclose(self) -> None:
         """Closes all connections, feeds and sessions."""

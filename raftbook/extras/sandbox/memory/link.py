@@ -16,11 +16,11 @@ from raftbook.client.batch_sender import Mode
 from raftbook.client.client import RaftbookClient
 from raftbook.client.connection import ClusterConnection
 from raftbook.client.outgoing import Outgoing, outcome_unknown
-from raftbook.client.submitting import Submitting
+from raftbook.client.own_account import OwnAccount
 from raftbook.client.transport.answers import Answer, answer_of, refusal
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
-from raftbook.client.transport.nodes import may_have_been_taken
+from raftbook.client.transport.nodes import Nodes, may_have_been_taken
 from raftbook.client.transport.stream_connection import Message, StreamConnection, StreamEndedError, Streams, encoded
 from raftbook.errors import UnreachableError
 from raftbook.extras.sandbox.memory.calls import Calls
@@ -56,9 +56,8 @@ class _MemoryConnection(ClusterConnection):
     """Sends each request once: no answer is lost, and there is one node."""
 
     def __init__(self, link: _Link, account: str | None) -> None:
-        super().__init__([URL], account=account, transport=httpx2.AsyncBaseTransport(), proxy="")
-        self.http = self.link = link
-        self.submitting = Submitting(link, self.nodes, self.pending)
+        super().__init__(link, Nodes([URL]), OwnAccount(account))
+        self.link = link
         self.nodes.learn(())
 
     async def submit(
