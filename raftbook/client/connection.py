@@ -322,6 +322,32 @@ class Connected:
         """Closes all connections, feeds and sessions."""
         await self._connection.aclose()
 
+    @property
+    def url(self) -> str:
+        """The URL of the node that the client uses at the moment."""
+        return str(self._connection.nodes.current)  # A plain str, which every encoder accepts.
+
+    @property
+    def urls(self) -> tuple[str, ...]:
+        """The URLs of all known nodes, starting with the one in use."""
+        return tuple(self._connection.nodes.round())
+
+    def at(self, url: str) -> Self:
+        """Returns a client for the node at `url` alone. It shares the connections of this client.
+
+        Do not close the returned client, since that closes this one too.
+        """
+        other = copy(self)
+        other._connection = self._connection.at(url)  # noqa: SLF001 (of this class)
+        return other
+
+    async def get(self, path: str, parameters: Mapping[str, str] | None = None, *, wait_s: float = 0.0) -> Answer:
+        """Sends any GET request, such as "/v1/candles/ACME", and returns the first node's answer.
+
+        `wait_s` is the time that the request itself asks the node to wait.
+        """
+        return await self._connection.get(path, parameters, wait_s=wait_s)
+
 
 def connection_of(client: Connected) -> ClusterConnection:
     """Returns a client's connection, for raftbook's own code."""

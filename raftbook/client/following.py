@@ -6,9 +6,9 @@ import asyncio
 import logging
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
-from raftbook.client.histories import Reader
+from raftbook.client.connection import Connected
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.backoff import backoff_s
 from raftbook.client.transport.nodes import is_passing_fault, may_serve_later
@@ -26,14 +26,6 @@ _LONGEST_PAUSE_S: Final = 2.0
 _log = logging.getLogger("raftbook.client")
 
 
-class Client(Reader, Protocol):
-    """The part of RaftbookClient that this module needs."""
-
-    @property
-    def urls(self) -> tuple[str, ...]: ...
-    def at(self, url: str) -> Self: ...
-
-
 def resumes_at(answer: Answer) -> int:
     """Returns the log index after the gap that an answer names, or 0 if the answer has its rows."""
     return int(cast("dict[str, Any]", document_of(answer)).get("resumes_at", 0))
@@ -44,7 +36,7 @@ def _log_index_of(cursor: str | None) -> int:
     return int((cursor or "1").partition("-")[0])
 
 
-async def next_stretch(client: Client, cursor: str | None) -> Answer:
+async def next_stretch(client: Connected, cursor: str | None) -> Answer:
     """Returns the stretch after `cursor`, from any node that has it.
 
     If no node within reach has it, returns the answer of the node that resumes first, with the gap in words as `gap`.
@@ -75,33 +67,47 @@ async def next_stretch(client: Client, cursor: str | None) -> Answer:
     return answer._replace(document={**cast("dict[str, Any]", answer.document), "gap": gap})
 
 
-async def follow_history(
-    client: Client, cursor: str | None, *, until_caught_up: bool
-) -> AsyncGenerator[dict[str, Any]]:
-    """See `RaftbookClient.follow_history`."""
-    if not isinstance(cursor, str | None) or cursor == "":
-        raise TypeError(f"cursor: expected the `cursor` of a stretch, or None for the start, not {cursor!r}")
-    has_answered, failures, end_index = False, 0, None
-    if until_caught_up:
-        end_index = (await client.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)).log_index
-    while True:
-        try:
-            answer = await next_stretch(client, cursor)
-        except RaftbookError as error:
-            may_pass = has_answered and (may_serve_later(error) or is_passing_fault(error))
-            if until_caught_up or not (may_pass or isinstance(error, NotReadyError)):
-                raise
-            if not failures:
-                _log.warning("follow_history waits for a node: %s", error)
-            await asyncio.sleep(backoff_s(failures := failures + 1, POLL_S, _LONGEST_PAUSE_S))
-            continue
-        has_answered, failures, stretch = True, 0, cast("dict[str, Any]", answer.document)
-        if resumes_at(answer):
-            detail = f"{stretch.pop('gap')}. To go on without these rows, continue from this error's members['cursor']"
-            raise ProblemError(410, NotHeldError.code, detail, members=stretch)
-        if cursor != (cursor := stretch["cursor"]):
-            yield stretch
-        if end_index is not None and _log_index_of(cursor) > end_index:
-            return
-        if _log_index_of(cursor) > answer.log_index:
-            await asyncio.sleep(POLL_S)
+class Following(Connected):
+    """The method of RaftbookClient that follows the history."""
+
+    async def follow_history(
+        self, cursor: str | None = None, *, until_caught_up: bool = False
+    ) -> AsyncGenerator[dict[str, Any]]:
+        """Yields each stretch of the history after `cursor`, or from its start, and waits while nothing is new.
+
+        A stretch is an answer of GET /v1/history/rows, with `trades`, `fills`, `orders`, `transfers`, `settlements` and
+        `ledger`. They may all be empty. Store its `cursor` in one transaction with its rows, and continue from there.
+
+        The loop needs a node for its first answer, and then goes on at any node, without a time limit. With
+        `until_caught_up`, it ends once it has all that was executed before it began, and an outage raises.
+
+        If every node within reach lacks the next rows, it raises ProblemError with the code `not_held`. To go on
+        without them, continue from that error's `members["cursor"]`, and apply its `corrected_trades`. The code
+        `other_history` means that the cursor is of another or a restored cluster.
+        """
+        if not isinstance(cursor, str | None) or cursor == "":
+            raise TypeError(f"cursor: expected the `cursor` of a stretch, or None for the start, not {cursor!r}")
+        has_answered, failures, end_index = False, 0, None
+        if until_caught_up:
+            end_index = (await self.get("/v1/assets", {"consistency": "linearizable"}, wait_s=_WAIT_S)).log_index
+        while True:
+            try:
+                answer = await next_stretch(self, cursor)
+            except RaftbookError as error:
+                may_pass = has_answered and (may_serve_later(error) or is_passing_fault(error))
+                if until_caught_up or not (may_pass or isinstance(error, NotReadyError)):
+                    raise
+                if not failures:
+                    _log.warning("follow_history waits for a node: %s", error)
+                await asyncio.sleep(backoff_s(failures := failures + 1, POLL_S, _LONGEST_PAUSE_S))
+                continue
+            has_answered, failures, stretch = True, 0, cast("dict[str, Any]", answer.document)
+            if resumes_at(answer):
+                advice = "To go on without these rows, continue from this error's members['cursor']"
+                raise ProblemError(410, NotHeldError.code, f"{stretch.pop('gap')}. {advice}", members=stretch)
+            if cursor != (cursor := stretch["cursor"]):
+                yield stretch
+            if end_index is not None and _log_index_of(cursor) > end_index:
+                return
+            if _log_index_of(cursor) > answer.log_index:
+                await asyncio.sleep(POLL_S)

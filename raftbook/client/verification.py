@@ -10,16 +10,16 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from raftbook.client.histories import NodeHistory, Reader, ask_checksums, ask_histories, shared_parts, unfinished
+from raftbook.client.histories import NodeHistory, ask_checksums, ask_histories, shared_parts, unfinished
 from raftbook.client.transport.backoff import backoff_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Cluster, Node
+    from raftbook.client.reads import Reads
 
 HISTORY_WAIT_S: Final = 10.0
 """The time that `verify` waits for histories that are catching up."""
@@ -113,23 +113,13 @@ class _Node(msgspec.Struct):
     different_settings: dict[str, dict[str, str]] | None = None
 
 
-class Client(Reader, Protocol):
-    """The part of RaftbookClient that this module needs."""
-
-    @property
-    def url(self) -> str: ...
-    def at(self, url: str) -> Self: ...
-    async def cluster(self) -> Cluster: ...
-    async def node(self, *, digest_at: int | None, state_digest: bool) -> Node: ...
-
-
-def clients_of[C: Client](client: C, nodes: Iterable[Mapping[str, Any]]) -> dict[str, C]:
+def clients_of[C: Reads](client: C, nodes: Iterable[Mapping[str, Any]]) -> dict[str, C]:
     """By node id, a client that talks only to that node. `nodes` are from `client.cluster()`."""
     scheme = client.url.partition("://")[0]
     return {node["id"]: client.at(f"{scheme}://{node['api_address']}") for node in nodes}
 
 
-async def verify(client: Client) -> Verification:
+async def verify(client: Reads) -> Verification:
     """Asks every node for its applied index, then for its digests and its history at the lowest of these."""
     nodes = clients_of(client, (await client.cluster())["nodes"])
     found = await asyncio.gather(*(_ask(node_id, node) for node_id, node in nodes.items()))
@@ -146,9 +136,7 @@ async def verify(client: Client) -> Verification:
     return states._replace(histories=histories, odd_histories=odd)
 
 
-async def _compare_histories(
-    nodes: Mapping[str, Client], index: int
-) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
+async def _compare_histories(nodes: Mapping[str, Reads], index: int) -> tuple[tuple[NodeHistory, ...], tuple[str, ...]]:
     """Returns what each history covers, and the ids of the nodes whose history differs."""
     give_up_at, failures = asyncio.get_running_loop().time() + HISTORY_WAIT_S, 0
     histories = await ask_histories(nodes, at_least=index, wait_s=HISTORY_WAIT_S / 2)
@@ -186,7 +174,7 @@ def _minority(digests: Mapping[str, Hashable]) -> list[str]:
     return [node_id for node_id, digest in digests.items() if digest != common or 2 * votes <= len(digests)]
 
 
-async def _ask(node_id: str, client: Client, index: int | None = None) -> NodeDigests:
+async def _ask(node_id: str, client: Reads, index: int | None = None) -> NodeDigests:
     try:
         node = msgspec.convert(await client.node(digest_at=index, state_digest=index is not None), _Node)
     except (UnreachableError, ProblemError, msgspec.ValidationError) as error:
