@@ -89,6 +89,10 @@ _ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "led
 class Reads(Connected):
     """The methods of RaftbookClient that read."""
 
+    def _ask(self, path: str, account: AccountLike, **filters: str | None) -> paging.Ask:
+        """Prepares the request for a list that can be limited to an account, by default to the client's."""
+        return partial(self._connection.read, path, account=self._connection.account(account), **filters)
+
     async def order(
         self,
         *,
@@ -101,16 +105,13 @@ class Reads(Connected):
 
         Raises ProblemError with the code `unknown_order` if there is no such order.
         """
-        name = self._connection.account(account)
         if order_id is not None:
-            order = cast(
-                "Order",
-                document_of(await self._connection.read(f"/v1/orders/{number_text(order_id)}", read, account=name)),
-            )
+            order = cast("Order", document_of(await self._ask(f"/v1/orders/{number_text(order_id)}", account)(read)))
             if given(client_order_id=client_order_id).items() - order.items():
                 detail = f"order {order_id} has the client order id {order['client_order_id']}, not {client_order_id}"
                 raise ProblemError(404, "unknown_order", detail)
             return order
+        name = self._connection.account(account)
         if client_order_id is None or (
             name is None and (name := await self._connection.own.name(self._connection.get)) is None
         ):
@@ -139,15 +140,7 @@ class Reads(Connected):
         Of the orders that have ended, nodes remember the last 500,000 of all accounts. The history has all, by the time
         when they ended. It answers for "closed", newest first, and for one of its three statuses with a `sort`.
         """
-        ask = partial(
-            self._connection.read,
-            "/v1/orders",
-            account=self._connection.account(account),
-            symbol=symbol,
-            side=side,
-            status=status,
-            sort=sort,
-        )
+        ask = self._ask("/v1/orders", account, symbol=symbol, side=side, status=status, sort=sort)
         return table_of("Order", await paging.rows(ask, read, limit, cursor, ORDERS_PER_PAGE))
 
     @overload
@@ -242,10 +235,8 @@ class Reads(Connected):
         """
         path = f"/v1/candles/{quoted(symbol=symbol)}"
         ask = partial(self._connection.read, path, interval=interval, **times(to_time=to_time))
-        return table_of(
-            "Candle",
-            await paging.candles(ask, read, limit, partial(self._connection.read, "/v1/trades", symbol=symbol)),
-        )
+        ask_trades = partial(self._connection.read, "/v1/trades", symbol=symbol)
+        return table_of("Candle", await paging.candles(ask, read, limit, ask_trades))
 
     async def fills(
         self,
@@ -267,9 +258,8 @@ class Reads(Connected):
         `from_time` and `to_time` limit the time. Each is a `datetime` with a time zone, a `date` (its start in UTC),
         ISO 8601 text, or nanoseconds since the epoch. With `order_id`, the oldest fill comes first.
         """
-        names = given(account=self._connection.account(account), symbol=symbol, order_id=number_text(order_id))
         period = times(from_time=from_time, to_time=to_time)
-        ask = partial(self._connection.read, "/v1/fills", **names, **period)
+        ask = self._ask("/v1/fills", account, symbol=symbol, order_id=number_text(order_id), **period)
         return table_of("Fill", await paging.history_rows(ask, read, limit, cursor))
 
     async def ledger(
@@ -287,9 +277,7 @@ class Reads(Connected):
 
         `account` may be left out if the key is for only one. The times, `limit` and `cursor` are as in `fills`.
         """
-        period = times(from_time=from_time, to_time=to_time)
-        names = given(account=self._connection.account(account), asset=asset)
-        ask = partial(self._connection.read, "/v1/ledger", **names, **period)
+        ask = self._ask("/v1/ledger", account, asset=asset, **times(from_time=from_time, to_time=to_time))
         return table_of("LedgerLine", await paging.history_rows(ask, read, limit, cursor))
 
     async def settlements(
@@ -307,9 +295,7 @@ class Reads(Connected):
 
         Each is an event `position_settled`. The times, `limit` and `cursor` are as in `fills`.
         """
-        period = times(from_time=from_time, to_time=to_time)
-        names = given(account=self._connection.account(account), symbol=symbol)
-        ask = partial(self._connection.read, "/v1/settlements", **names, **period)
+        ask = self._ask("/v1/settlements", account, symbol=symbol, **times(from_time=from_time, to_time=to_time))
         return table_of("Event", await paging.history_rows(ask, read, limit, cursor))
 
     async def transfers(
@@ -328,8 +314,7 @@ class Reads(Connected):
         With `reference`, it returns that payment of the account: a transfer, the legs of a list, or a hold's capture.
         The times, `limit` and `cursor` are as in `fills`.
         """
-        period = times(from_time=from_time, to_time=to_time)
-        ask = partial(self._connection.read, "/v1/transfers", **self._payment(account, reference), **period)
+        ask = self._ask("/v1/transfers", account, **_payment(reference), **times(from_time=from_time, to_time=to_time))
         return table_of("Event", await paging.history_rows(ask, read, limit, cursor))
 
     async def holds(
@@ -345,19 +330,13 @@ class Reads(Connected):
 
         With `reference`, it returns that hold, even if it has ended. `history("holds")` has all ended ones.
         """
-        names = self._payment(account, reference)
+        ask = self._ask("/v1/holds", account, **_payment(reference))
         if reference is UNSET:
-            ask = partial(self._connection.read, "/v1/holds", **names)
             return table_of("Hold", await paging.rows(ask, read, limit, cursor))
-        answer = await self._connection.read("/v1/holds", read, **names)
-        if found := documents_of(answer, "Hold"):
+        if found := documents_of(answer := await ask(read), "Hold"):
             return found
-        ask = partial(self._connection.read, "/v1/ended-holds", **names)
+        ask = self._ask("/v1/ended-holds", account, **_payment(reference))
         return table_of("Hold", await paging.history_rows(ask, {"at_least": answer.log_index}, limit, cursor))
-
-    def _payment(self, account: AccountLike, reference: IdLike | UnsetType) -> dict[str, str]:
-        named = {} if reference is UNSET else texts(reference=reference)
-        return given(account=self._connection.account(account)) | named
 
     async def history(
         self,
@@ -452,9 +431,8 @@ class Reads(Connected):
         }
         if isinstance(winners := command.get("winners"), list | tuple):
             fields["winners"] = "".join(f"{one}\n" for one in winners)
-        return cast(
-            "DryRun", document_of(await self._connection.read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS)))
-        )
+        answer = await self._connection.read("/v1/dry-run", read, **fields, limit=str(DRY_RUN_ROWS))
+        return cast("DryRun", document_of(answer))
 
     async def dry_run_many(self, commands: Iterable[Mapping[str, object]]) -> list[DryRunReport]:
         """Returns what these commands would do now, one after the other. It changes nothing. Requires an admin key.
@@ -554,10 +532,7 @@ class Reads(Connected):
         self, *, account: AccountLike = UNSET, asset: str | None = None, **read: Unpack[ReadOptions]
     ) -> Table[Balance]:
         """Returns what accounts have of each asset, sorted by account and asset."""
-        answer = await self._connection.read(
-            "/v1/balances", read, account=self._connection.account(account), asset=asset
-        )
-        return documents_of(answer, "Balance")
+        return documents_of(await self._ask("/v1/balances", account, asset=asset)(read), "Balance")
 
     async def ranking(
         self,
@@ -665,10 +640,11 @@ class Reads(Connected):
 
     async def fix_sessions(self, *, account: AccountLike = UNSET, **read: Unpack[ReadOptions]) -> Table[FixSession]:
         """Returns the trading and drop copy sessions with their numbers, sorted by their CompIDs."""
-        return documents_of(
-            await self._connection.read("/v1/fix/sessions", read, account=self._connection.account(account)),
-            "FixSession",
-        )
+        return documents_of(await self._ask("/v1/fix/sessions", account)(read), "FixSession")
+
+
+def _payment(reference: IdLike | UnsetType) -> dict[str, str]:
+    return {} if reference is UNSET else texts(reference=reference)
 
 
 def _book_of_snapshot(snapshot: Mapping[str, Any], least_index: int) -> BookTable:
