@@ -12,11 +12,9 @@ from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from raftbook.basics.threads import fulfil
-
-_T = TypeVar("_T")
 
 
 def run_from_greenlet[T](work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> Future[T]:
@@ -55,8 +53,8 @@ class CallersGreenlet(Executor):
         gevent, self._pool = sys.modules["gevent"], ThreadPoolExecutor(1)
         self._spawn = partial(gevent.get_hub().loop.run_callback_threadsafe, gevent.spawn)
 
-    def submit(self, function: Callable[..., _T], /, *arguments: Any, **named: Any) -> Future[_T]:
-        future = Future[_T]()
+    def submit[T](self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
+        future = Future[T]()
         self._spawn(fulfil, future, lambda: self._pool.submit(function, *arguments, **named).result())
         return future
 
