@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, aclosing, asynccontextmanager, contextmanager, nullcontext
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, aclosing, contextmanager, nullcontext
 from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self, cast
@@ -217,14 +217,7 @@ class ClusterConnection:
     def session(self, make: Callable[..., Session], **options: object) -> Session:
         streams = self.streams(wants_binary=self._encoding == "json" and binary.IS_COMPILED)
         options |= {"own": self.own, "learn_account": self._account_for_commands}
-        return make(streams, stay=self._stay, doubt=self.leader.doubt, pending=self.pending, **options)
-
-    @asynccontextmanager
-    async def _stay(self) -> AsyncIterator[Callable[[Report], None]]:
-        if not self.http.is_closed:  # If the client is closed, the session raises the error.
-            await self.choose_node()
-        with self.leader as reported:
-            yield reported
+        return make(streams, leader=self.leader, choose_node=self.choose_node, pending=self.pending, **options)
 
     def feed_streams(self, feed_urls: Sequence[str] = ()) -> FeedStreams:
         return FeedStreams(self.streams(), self.feed_pools, feed_urls)

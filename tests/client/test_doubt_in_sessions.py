@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import nullcontext
 
 import pytest
 
@@ -13,6 +12,7 @@ from raftbook.client.order_lines import Line, Lines, request_of
 from raftbook.client.session import Session
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.transport.leader import LeaderPreference
 from raftbook.client.transport.stream_connection import StreamEndedError, Streams
 from raftbook.errors import BusyError, InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.formats.binary.requests import encode_request
@@ -71,8 +71,10 @@ class Venue(ScriptedNodes):
         self.sockets, self.doubts, self.reports, self.refusal = [], [], [], None
         streams = Streams(self.http, self.nodes, "json", lambda: asyncio.sleep(0))
         streams.connect = self._connect
-        stay, doubt = lambda: nullcontext(self.reports.append), lambda: self.doubts.append(now())
-        return Session(streams, pending=self.pending, stay=stay, doubt=doubt, **options)
+        leader = LeaderPreference(self.http, self.nodes)
+        leader._reported = lambda _, report: self.reports.append(report)
+        leader.doubt = lambda: self.doubts.append(now())
+        return Session(streams, pending=self.pending, leader=leader, **options)
 
     async def _connect(self, url):
         if self.refusal is not None:
