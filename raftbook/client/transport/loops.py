@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -82,11 +82,3 @@ class PerLoop[T]:
         """Calls `close` for each value, on its own loop."""
         for home, value in self._values.copy().items():
             await home.run(partial(close, value))
-
-
-async def at_end_of_loop(work: Callable[[], Awaitable[None]]) -> AsyncGenerator[None]:
-    """Runs `work` when `asyncio.run` ends, which closes this generator. Start it, and keep a reference to it."""
-    try:
-        yield
-    finally:
-        await work()
