@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import aclosing
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
@@ -76,9 +76,8 @@ async def history_rows(ask: Ask, read: ReadOptions, limit: Limit, cursor: str | 
 
 async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None) -> Table[Trade]:
     if limit != "all":
-        size = _Size(limit, DEFAULT_TRADES, TRADES_PER_PAGE)
-        answer = await ask(read, limit=size.asked, from_trade_id=first_id)
-        return size.cut(documents_of(answer), keeps_last=first_id is None)
+        ask_page = partial(ask, read, from_trade_id=first_id)
+        return await _page(ask_page, documents_of, limit, DEFAULT_TRADES, TRADES_PER_PAGE, keeps_last=first_id is None)
     found, end_index = [], 0
     while True:
         answer = await ask(read, limit=str(TRADES_PER_PAGE), from_trade_id=first_id or "1")
@@ -96,8 +95,7 @@ async def candles(ask: Ask, read: ReadOptions, limit: Limit, ask_trades: Ask) ->
     For "all", it also calls `ask_trades`, since an answer with candles does not say whether the history is complete.
     """
     if limit != "all":
-        size = _Size(limit, DEFAULT_CANDLES, CANDLES_PER_PAGE)
-        return size.cut(_candles_of(await ask(read, limit=size.asked)), keeps_last=True)
+        return await _page(partial(ask, read), _candles_of, limit, DEFAULT_CANDLES, CANDLES_PER_PAGE, keeps_last=True)
     found: list[Table[Candle]] = []
     earlier: dict[str, str] = {}
     while True:
@@ -117,25 +115,21 @@ def _candles_of(answer: Answer) -> Table[Candle]:
     return rows
 
 
-class _Size:
-    """The limit of one request.
+async def _page(
+    ask: Ask, rows_of: Callable[[Answer], Table[Any]], limit: Limit, default: int, most: int, *, keeps_last: bool
+) -> Table[Any]:
+    """Returns up to `limit` rows with one request.
 
     It asks for one extra row, to see whether there are more. An invalid limit is passed on, for the node to reject.
     """
-
-    def __init__(self, limit: Limit, default: int, most: int) -> None:
-        self._limit, self._most = limit, most
-        text = str(default if limit is None else plain(limit))
-        self._wanted = int(text) if text.isdecimal() else most
-        self.asked = str(self._wanted + 1) if 0 < self._wanted < most else text
-
-    def cut(self, rows: Table[Any], *, keeps_last: bool) -> Table[Any]:
-        is_cut = len(rows) > self._wanted or len(rows) == self._most
-        rows[:] = rows[-self._wanted :] if keeps_last else rows[: self._wanted]
-        rows.is_cut = is_cut
-        if is_cut and self._limit is None:
-            rows.warning = f'the default limit has cut this table to {len(rows):,} rows; pass limit="all", or a number'
-        return rows
+    text = str(default if limit is None else plain(limit))
+    wanted = int(text) if text.isdecimal() else most
+    rows = rows_of(await ask(limit=str(wanted + 1) if 0 < wanted < most else text))
+    rows.is_cut = len(rows) > wanted or len(rows) == most
+    rows[:] = rows[-wanted:] if keeps_last else rows[:wanted]
+    if rows.is_cut and limit is None:
+        rows.warning = f'the default limit has cut this table to {len(rows):,} rows; pass limit="all", or a number'
+    return rows
 
 
 def _after(answer: Answer, read: ReadOptions) -> ReadOptions:
