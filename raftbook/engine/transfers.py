@@ -16,6 +16,7 @@ from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 from raftbook.vocabulary.types import DEBTS_LEVEL, LEDGER_LEVEL, MAX_INTEGER, Number, Reason, TransferType
 
 if TYPE_CHECKING:
+    from raftbook.engine.state.account import Account
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.records import Leg
 
@@ -67,14 +68,19 @@ def transfer_list(state: State, command: TransferList) -> None:
 
 def _run_list(state: State, command: TransferList, asked: AnsweredTransfer) -> Refusal | None:
     moved: list[int] = []
+    opened: list[Account] = []
     for leg in command.legs:
         units = _checked(state, leg.op, leg.account, leg.asset, leg.amount)
         if isinstance(units, Refusal):
             for place in range(len(moved) - 1, -1, -1):
                 _take_back(state, command.legs[place], moved[place])
+            for account in opened:
+                account.balances.clear()  # The registry drops only accounts without balances.
             return Refusal(
                 units.reason, f"leg {len(moved) + 1} of {len(command.legs)}, for {leg.account}: {units.detail}"
             )
+        if not (payee := state.registry.account(leg.to_account or leg.account)).balances:
+            opened.append(payee)
         move(state, leg.op, leg.account, leg.asset, units, leg.to_account)
         moved.append(units)
     for leg in command.legs:
@@ -128,8 +134,9 @@ def refusal_of_payer(state: State, name: str, asset: str, units: int) -> Refusal
     if account is not None and owed:
         debt = amount_text(state, min(owed), account.balances[min(owed)].debt)
         return Refusal(Reason.INSUFFICIENT_FUNDS, f"the account owes {debt}; nothing can leave it until that is paid")
-    free = 0 if account is None else state.funds.balance(account, asset).free
-    if account is None or units > free:
+    own = None if account is None else account.balances.get(asset)
+    free = 0 if own is None else own.free
+    if units > free:
         return Refusal(Reason.INSUFFICIENT_FUNDS, f"only {amount_text(state, asset, free)} is free")
     return None
 

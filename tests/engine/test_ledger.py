@@ -12,6 +12,7 @@ from raftbook.engine import (
     AddAsset,
     CorrectPayment,
     Deposit,
+    Exchange,
     Hold,
     HoldEvent,
     Leg,
@@ -21,6 +22,7 @@ from raftbook.engine import (
     SetAccountStatus,
     SetCredit,
     TransferEvent,
+    TransferList,
     WaiveReferences,
     Withdraw,
 )
@@ -29,7 +31,7 @@ from raftbook.extras.simulator.workload import MONEY, MONEY_DECIMALS
 from raftbook.extras.simulator.world.payments import wrong_payments
 from raftbook.vocabulary.commands import OF_MONEY
 from raftbook.vocabulary.references import terms_of_hold, terms_of_list, terms_of_transfer
-from raftbook.vocabulary.types import DAY_NS, SECOND_NS, TRANSFERS_KEPT_NS
+from raftbook.vocabulary.types import DAY_NS, SECOND_NS, TRANSFERS_KEPT_NS, TransferType
 from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
 
@@ -100,6 +102,20 @@ def test_no_payment_counts_twice_though_the_exchange_forgets_young_references():
         *(f"hold_rejected: {reason}" for reason in ("unknown_hold", "hold_ended", "quantity_too_large")),
     ]
     assert [name for name in wanted if not reached[name]] == []
+
+
+def test_refused_payments_leave_no_accounts_in_memory():
+    exchange = Exchange(feature_level=9)
+    exchange.submit(AddAsset(MONEY, 0))
+    exchange.submit(Deposit("ann", MONEY, Number(5, 0), "first"))
+    for account in ("ann", "new"):
+        legs = Leg(TransferType.DEPOSIT, account, MONEY, ONE), Leg(TransferType.TRANSFER, account, MONEY, ONE, "bob")
+        exchange.submit(TransferList(account, "list", (*legs, Leg(TransferType.WITHDRAW, "cat", MONEY, ONE))))
+    exchange.submit(Withdraw("bob", MONEY, ONE, "out"))
+    exchange.registry.drop_idle_accounts()
+    assert [*exchange.registry.accounts] == ["ann"]
+    assert [one.balance for one in exchange.balances()] == [Number(5, 0)]
+    exchange.check()
 
 
 @pytest.mark.campaign
