@@ -24,7 +24,7 @@ pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 SOURCES = hatch_build.sources(PROJECT_ROOT)
 
-DECLARATIONS = {"commands", "events", "fields", "layouts", "records", "snapshot_rows"}
+DECLARATIONS = {"commands", "events", "fields", "records", "snapshot_rows"}
 """Their types are read at run time, and mypyc drops the options of msgspec's structs."""
 
 CONSUMERS = {"all", "any", "dict", "list", "max", "min", "next", "set", "sorted", "sum", "tuple", "join"}

@@ -57,13 +57,13 @@ def _open(state: State, command: Hold, _asked: AnsweredTransfer) -> Refusal | No
         return Refusal(Reason.TOO_MANY_HOLDS, detail)
     record = _record(state, command, Number(units, funds.assets[asset].decimals))
     funds.add_hold(state.registry.account(name), record)
-    state.writer.paid(HOLD_CHANGED, record, False)
+    state.writer.changed(HOLD_CHANGED, record, False)
     return None
 
 
 def _repeat(state: State, _command: Hold, known: AnsweredTransfer) -> bool:
     if known.hold is not None:
-        state.writer.paid(HOLD_CHANGED, known.hold, True)
+        state.writer.changed(HOLD_CHANGED, known.hold, True)
     return known.hold is not None
 
 
@@ -88,7 +88,7 @@ def _answer_without_open_hold(state: State, command: Capture | Release) -> None:
         is_used = known is not None or (is_covered and command.found_terms is not None)
         _refuse(state, command, _NO_HOLD if is_used else _UNKNOWN if is_covered else NOT_SEARCHED, None)
     elif _repeats_end(command, ended):
-        state.writer.paid(HOLD_CHANGED, ended, True)
+        state.writer.changed(HOLD_CHANGED, ended, True)
     else:
         _refuse(state, command, Refusal(Reason.HOLD_ENDED, f"the hold has ended as {ended.status.label}"), ended)
 
@@ -113,7 +113,7 @@ def _capture(state: State, record: HoldRecord, wanted: Number) -> Refusal | None
     amount = Number(units, record.amount.decimals)
     move(state, op, account, asset, units, to_account)
     terms = op, account, asset, amount, record.reference, to_account
-    state.writer.paid(TRANSFERRED, *terms, False, None, None, None, True)
+    state.writer.changed(TRANSFERRED, *terms, False, None, None, None, True)
     _end(state, record, _CAPTURED, amount)
     return None
 
@@ -124,7 +124,7 @@ def _end(state: State, record: HoldRecord, status: HoldStatus, captured: Number 
     funds.balance(state.registry.account(record.account), record.asset).held -= record.amount.mantissa
     ended = record._replace(status=status, captured_amount=captured, ended_at=state.writer.time)
     funds.remember(state.reference_row(record.account, record.reference, terms_of_hold(record), ended))
-    state.writer.paid(HOLD_CHANGED, ended, False)
+    state.writer.changed(HOLD_CHANGED, ended, False)
 
 
 def expire_holds(state: State, time: int) -> None:

@@ -47,7 +47,7 @@ def _run_transfer(state: State, command: Deposit | Withdraw | Transfer, asked: A
     move(state, op, account, asset, units, asked.to_account)
     state.funds.remember(asked)
     amount = units, state.funds.assets[asset].decimals
-    state.writer.paid(TRANSFERRED, op, account, asset, amount, asked.reference, asked.to_account, False)
+    state.writer.changed(TRANSFERRED, op, account, asset, amount, asked.reference, asked.to_account, False)
     return None
 
 
@@ -56,7 +56,7 @@ def _repeat_transfer(state: State, command: Deposit | Withdraw | Transfer, known
     if isinstance(units, Refusal):
         return False
     op, amount = _TYPES[type(command)], Number(units, state.funds.assets[command.asset].decimals)
-    state.writer.paid(TRANSFERRED, op, known.account, command.asset, amount, known.reference, known.to_account, True)
+    state.writer.changed(TRANSFERRED, op, known.account, command.asset, amount, known.reference, known.to_account, True)
     return True
 
 
@@ -109,7 +109,7 @@ def _tell_legs(state: State, command: TransferList, moved: list[int], is_duplica
     for place, leg in enumerate(command.legs):
         amount = moved[place], state.funds.assets[leg.asset].decimals
         terms = leg.op, leg.account, leg.asset, amount, command.reference, leg.to_account
-        state.writer.paid(TRANSFERRED, *terms, is_duplicate, command.account, place + 1, len(moved))
+        state.writer.changed(TRANSFERRED, *terms, is_duplicate, command.account, place + 1, len(moved))
 
 
 def _checked(state: State, op: TransferType, account: str, asset: str, amount: Number) -> int | Refusal:

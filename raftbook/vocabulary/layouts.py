@@ -1,3 +1,4 @@
+# Compiled with mypyc.
 """Lets records, events and snapshot rows get new fields without changing their old encoding.
 
 A new field goes at the end of its class, has the default None, and names its feature level:
@@ -11,7 +12,7 @@ keep their digests, and older snapshots their bytes.
 from __future__ import annotations
 
 from functools import cache
-from typing import TYPE_CHECKING, Any, get_args
+from typing import TYPE_CHECKING, Any, final, get_args
 
 from msgspec import Struct
 from msgspec.structs import astuple
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
 
+@final
 class Layout:
     """Describes which fields of a named tuple or a struct are stored.
 
@@ -37,9 +39,9 @@ class Layout:
         marks = [added_in(hint) for hint in hints.values()]
         self.name: str = kind.__name__
         self.names = [*hints]
-        self.least = marks.count(None)
+        self.least: int = marks.count(None)
         self.added = [added for added in marks[self.least :] if added is not None]
-        self.nested = [place for place, hint in enumerate(hints.values()) if _can_grow(hint)]
+        self.nested: list[int] = [place for place, hint in enumerate(hints.values()) if _can_grow(hint)]
         levels = [added.level for added in self.added]
         assert self.least + len(levels) == len(hints), f"{self.name}: a new field goes at the end, and needs Added"
         assert levels == sorted(levels), f"{self.name}: a new field goes at the end"
@@ -58,7 +60,7 @@ class Layout:
         """As `shortened`, but it also shortens nested records."""
         kept = self.shortened(values, level)
         for place in self.nested:
-            if place < len(kept):
+            if place < len(kept) and kept[place] is not None:
                 kept[place] = stored(kept[place], level)
         return kept
 

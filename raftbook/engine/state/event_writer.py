@@ -666,14 +666,8 @@ class EventWriter:
         """Write an event that belongs to no book. `what` are its own fields, such as the changed key or node."""
         self._write((kind, self.log_index, self.time, *what))
 
-    def paid(self, kind: int, *what: object) -> None:
-        """As `changed`, but faster, for the events of payments. The caller leaves out unset added fields."""
-        self.event_count += 1
-        event: bytes = encode_plain((kind, self.log_index, self.time, *what))
-        self._out.write(event)
-
     def _write(self, fields: tuple[object, ...]) -> bytes:
-        """Write an event with msgspec, which is fast enough for rare events. Returns its bytes."""
+        """Write an event with msgspec, which is fast enough for all but those of orders. Returns its bytes."""
         self.event_count += 1
         layout = layout_of(EVENT_CLASSES[cast("int", fields[0])])
         event: bytes = encode_plain(layout.stored(fields, self.level.number))
