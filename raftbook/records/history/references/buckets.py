@@ -23,7 +23,8 @@ from msgspec import Raw, Struct
 KEY_BYTES: Final = 12
 BUCKET_BYTES: Final = 2_000
 """The average size of a bucket, above which one is split."""
-_BUCKETS_PER_STEP: Final = 256
+_BUCKETS_PER_STEP: Final = 64
+"""Payments wait for their search during a step, so it takes only a few milliseconds."""
 _HEAD_ROW: Final = -1
 _ARRAY_32: Final = b"\xdd"
 _ENTRIES_AT: Final = 5

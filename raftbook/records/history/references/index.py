@@ -47,7 +47,7 @@ from raftbook.vocabulary.types import DAY_NS, TRANSFERS_KEPT_NS
 
 ENTRIES_PER_BATCH: Final = 100_000
 """So many references wait in memory, where they take 20 MB. A smaller batch would write the same buckets more often."""
-_ITEMS_PER_STEP: Final = 2_000
+_ITEMS_PER_STEP: Final = 500
 _DECODERS: Final[dict[int, Callable[[bytes], TransferEvent | HoldEvent]]] = {
     TRANSFERRED: decode_transfer,
     HOLD_CHANGED: decode_hold,
