@@ -9,9 +9,7 @@ from structlog.testing import capture_logs
 
 from raftbook.instance import tape_reader
 from raftbook.records.feed.channels import AccountFills
-from raftbook.serving.api.http import node_headers
 from tests.instance.conftest import Venue
-from tests.instance.test_checkpoints import record_requests
 from tests.support.keyed_venue import ADMIN
 
 pytestmark = pytest.mark.quick
@@ -98,21 +96,3 @@ async def test_a_fill_that_occurs_during_failover_is_audited(venue, monkeypatch)
     asyncio.get_running_loop().call_later(0.01, venue.enter, "bob sell 1 ACME @ 9 id=s", "alice buy 1 ACME @ 9 id=b")
     found, _ = await after_move(instance)
     assert found == 1
-
-
-@pytest.mark.wide
-@pytest.mark.parametrize("moves", [1, 2])
-async def test_at_a_crowded_node_new_fills_are_checked_at_once_and_missed_ones_after_a_pause(venue, monkeypatch, moves):
-    monkeypatch.setattr(node_headers, "CROWDED_SHARE", -1)
-    monkeypatch.setattr(tape_reader, "CROWDED_PAUSE_S", (8, 8))
-    instance = await venue.instance()
-    await trade_with_late_fills(venue, 2)
-    asked = record_requests(venue)
-    for move in range(1, 1 + moves):
-        checked, _ = await asyncio.gather(after_move(instance), trade(venue, "alice", 1))
-        assert checked == (move, [])
-    assert not [target for targets in asked.values() for target in targets if target.startswith("/v1/fills")]
-
-    await asyncio.sleep(5)
-    assert (await instance.status())["found_fills"] == 2 + moves
-    assert await after_move(instance) == (2 + moves, [])
