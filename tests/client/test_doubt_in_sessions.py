@@ -222,6 +222,34 @@ async def test_a_session_backs_off_only_after_all_nodes_have_refused():
             assert (are_connected, session.reconnections) == ([True, True, False], 3 * number)
 
 
+@pytest.mark.parametrize(
+    ("is_crowded", "command_at", "earliest", "latest"), [(False, 20, 0, 0.1), (True, 20, 5, 10.1), (True, 2, 2, 2.1)]
+)
+async def test_an_idle_session_lets_a_crowd_reconnect_first(is_crowded, command_at, earliest, latest):
+    async with (venue := Venue()).session() as session:
+        venue.http.crowded |= {N1} if is_crowded else set()
+        await venue.sockets[0].say(StreamEndedError("gone"))
+        await asyncio.sleep(command_at)
+        answer = session.send(new("a"))
+        await moment()
+        await venue.sockets[1].answer(1, accepted())
+    assert earliest <= venue.sockets[1].opened_at <= latest
+    assert answer.result() == accepted()
+
+
+async def test_a_session_that_must_cancel_its_orders_waits_for_no_crowd():
+    venue = Venue()
+    session = venue.session(cancel_on_disconnect="alice")
+    opening = asyncio.create_task(session.__aenter__())
+    await moment()
+    await venue.sockets[0].say(GUARDED)
+    await opening
+    venue.http.crowded.add(N1)
+    await venue.sockets[0].say(StreamEndedError("gone"))
+    assert len(venue.sockets) == 2
+    await session.__aexit__(asyncio.CancelledError, None, None)
+
+
 @pytest.mark.parametrize("end", ["refused", "closed", "closed while it searches", "fault", "loop"])
 async def test_an_ended_session_leaves_sent_commands_in_doubt_and_refuses_new_commands(end):
     refusal, text = {
