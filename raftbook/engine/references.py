@@ -32,6 +32,11 @@ NOT_SEARCHED: Final = Refusal(
     "run. Send it again, with the same reference",
 )
 _OTHER_TERMS: Final = "the account has used the reference for another transfer; use a reference of its own for each"
+_ACCEPTED_BEFORE: Final = (
+    "a payment or hold with this reference and other terms was accepted. A repeat needs the same terms, including any "
+    "expire_time; use a new reference only to pay or hold once more"
+)
+_REFUSED_BEFORE: Final = "a try with this reference and other terms was refused; a new try needs a new reference"
 _EARLIER_ANSWER: Final = "this is the earlier answer to this reference, and a new try needs a new reference"
 
 
@@ -63,11 +68,12 @@ def answer_once[C: MoneyCommand](
         state.writer.refused_again(state.refusal, state.request, known.reason, detail, None)
     elif known is not None:
         if not (asked.is_copy_of(known) and repeat(state, command, known)):
-            state.refuse(Reason.DUPLICATE_REFERENCE, _OTHER_TERMS)
+            detail = _ACCEPTED_BEFORE if known.reason is None else _REFUSED_BEFORE
+            state.refuse(Reason.DUPLICATE_REFERENCE, detail if level >= LEDGER_LEVEL else _OTHER_TERMS)
     elif command.found_terms is not None:
         found = asked._replace(hold=getattr(command, "hold", None))
         if not (command.found_terms == terms_of(asked) and repeat(state, command, found)):
-            state.refuse(Reason.DUPLICATE_REFERENCE, _OTHER_TERMS)
+            state.refuse(Reason.DUPLICATE_REFERENCE, _ACCEPTED_BEFORE)
     elif state.is_late(command.not_after):
         state.refuse(Reason.SUBMISSION_EXPIRED)
     elif level < LEDGER_LEVEL:
