@@ -86,7 +86,6 @@ class Streaming(Connected):
 
     def local_book(self, symbol: str, *, level: Literal[2, 3] = 2, interval_ms: int | None = None) -> LiveBook:
         """Returns an order book that keeps itself up to date inside `async with`. Level 3 includes every order."""
-        # Always ask for merged updates. Otherwise the book's sequence would run ahead of its prices within a log entry.
         interval_ms = AT_ONCE_MS if interval_ms is None else interval_ms
         feed = self.feed("book" if level == 2 else "l3", symbol, interval_ms=interval_ms)
         feed._is_endless = True  # noqa: SLF001 (not for users)
