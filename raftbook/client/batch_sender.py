@@ -9,14 +9,7 @@ from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftbook.client.outgoing import Outgoing, runs_of, submission_of, with_not_after
-from raftbook.client.sender import (
-    ANSWER_S,
-    ATTEMPT_WAIT_S,
-    MAX_WAIT_S,
-    Context,
-    Numbering,
-    Sender,
-)
+from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S, MAX_WAIT_S, Context, Numbering, Sender
 from raftbook.client.transport.failures import HeldUpError, LostAnswerError, would_overtake
 from raftbook.client.transport.nodes import another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
 from raftbook.client.transport.pacing import busy_pause_s

@@ -237,6 +237,19 @@ async def test_an_idle_session_lets_a_crowd_reconnect_first(is_crowded, command_
     assert answer.result() == accepted()
 
 
+@pytest.mark.parametrize("is_closed_first", [True, False])
+async def test_closing_the_client_ends_a_session_that_waits_for_a_crowd(is_closed_first):
+    async with (venue := Venue()).session() as session:
+        venue.http.crowded.add(N1)
+        if is_closed_first:
+            await venue.http.aclose()
+        await venue.sockets[0].say(StreamEndedError("gone"))
+        await venue.http.aclose()
+        await moment()
+        assert session.has_ended
+        assert session._task.done()
+
+
 async def test_a_session_that_must_cancel_its_orders_waits_for_no_crowd():
     venue = Venue()
     session = venue.session(cancel_on_disconnect="alice")
