@@ -37,7 +37,7 @@
     ├── UnreachableError        a client found no node that answers
     ├── OutcomeUnknownError     a request was sent and its answer lost; resubmit with the same client order ids
     └── ProblemError            an HTTP error response (RFC 9457)
-        ├── NoNodeError         a proxy reaches no node, and no command was taken; it is an UnreachableError too
+        ├── NoNodeError         a proxy or instance reaches no node, so nothing was taken; an UnreachableError too
         └── InstanceStoppedError  the answer of an instance that has stopped; it is a VenueFaultError too
 
 A business rejection is not an exception: it is an event with a reason (vocabulary/events.py). A programmer's mistake
@@ -369,7 +369,7 @@ class ProblemError(RaftbookError):
 
 
 class NoNodeError(ProblemError, UnreachableError):
-    """A proxy has answered, but reaches no node. No command was accepted. `status` and `code` are the proxy's."""
+    """A proxy or an instance reaches no node. No command was accepted. `status` and `code` are from its answer."""
 
     def __init__(self, answer: ProblemError) -> None:
         RaftbookError.__init__(self, answer.detail)

@@ -8,6 +8,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.client.transport.nodes import unreachable
+from raftbook.errors import NoNodeError, UnreachableError
 from tests.client.commands import new
 from tests.instance.conftest import refusal
 
@@ -75,6 +76,24 @@ async def order_in(way, client):
         path = f"/v1/submissions/{pending['origin']}/{pending['origin_sequence']}"
         return (await client.get(path, {"wait_s": "5"}, wait_s=5)).document
     return await client.submit(order)
+
+
+@pytest.mark.wide
+@pytest.mark.parametrize("way", ["submit", "session", "pipeline", "submit_once"])
+@pytest.mark.parametrize("earlier", [0, 2])  # Further commands use the WebSocket.
+async def test_an_order_for_a_dead_venue_raises_unreachable_error_and_never_runs(venue, way, earlier):
+    client = (await venue.instance()).client
+    for _ in range(earlier):
+        await client.cancel_all(account="alice")
+    for listener in venue.listeners.values():
+        listener.cut(refuse=True)
+    await asyncio.sleep(1)
+    with pytest.raises(UnreachableError if way == "session" else NoNodeError) as raised:
+        await order_in(way, client)
+    for listener in venue.listeners.values():
+        listener.heal()
+    await asyncio.sleep(3)
+    assert (raised.value.code, await client.orders(account="alice")) == ("unreachable", [])
 
 
 @pytest.fixture
