@@ -135,3 +135,8 @@ async def test_a_book_read_is_not_delayed_by_an_earlier_command_that_changed_no_
     for _ in range(3):
         await client.submit({"op": "cancel_all", "account": "alice"})
         await asyncio.wait_for(client.book("ACME"), 0.1)
+
+
+async def test_an_instance_whose_url_is_another_instance_stops_at_once(venue):
+    second = await venue.instance("second", url=(await venue.instance()).url)
+    assert "is an instance, and an instance needs a node" in str(await second.fault())
