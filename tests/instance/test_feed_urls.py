@@ -8,8 +8,10 @@ from contextlib import aclosing
 import pytest
 from structlog.testing import capture_logs
 
+from raftbook.client.transport.nodes import unreachable
 from raftbook.errors import UnreachableError
 from raftbook.instance import tape_reader
+from raftbook.instance.venue import Venue
 from tests.client.commands import new
 from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes  # noqa: F401 (a fixture)
 from tests.instance.test_failed_nodes import FAULTS
@@ -46,7 +48,14 @@ async def test_an_instance_starts_while_its_feed_address_is_down(venue):
     with capture_logs() as logs:
         await assert_sound(await venue.instance(feed_urls=for_feeds), venue)
         await asyncio.sleep(5 * tape_reader.RETURN_S)
-    assert [line["log_level"] for line in logs if "feed address" in line["event"]] == ["warning"]
+    told = [(line["log_level"], line["problem"]) for line in logs if "feed address" in line["event"]]
+    assert told == [("warning", f"no node answers at {for_feeds} (refused)")]
+
+
+def test_an_error_loses_the_advice_to_start_a_node_but_keeps_each_whole_reason():
+    error = unreachable({"a": "not trusted (unknown CA); give a CA (ca_file)", "b": "refused"})
+    text = "no node answers at a (not trusted (unknown CA); give a CA (ca_file)), b (refused)"
+    assert (tape_reader.problem_text(error), Venue(None, None).problem(error).detail) == (text, f"venue: {text}")
 
 
 @pytest.mark.wide
