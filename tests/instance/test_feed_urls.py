@@ -52,6 +52,19 @@ async def test_an_instance_starts_while_its_feed_address_is_down(venue):
     assert told == [("warning", f"no node answers at {for_feeds} (refused)")]
 
 
+@pytest.mark.wide
+async def test_each_move_to_the_voters_and_each_return_is_logged_once(venue):
+    *_, for_feeds = venue.listeners
+    with capture_logs() as logs:
+        await venue.instance(feed_urls=for_feeds)
+        for _ in range(2):
+            venue.listeners[for_feeds].cut(refuse=True)
+            await asyncio.sleep(3 * tape_reader.RETURN_S)
+            venue.listeners[for_feeds].heal()
+            await asyncio.sleep(3 * tape_reader.RETURN_S)
+    assert [line["log_level"] for line in logs if "feed address" in line["event"]] == ["warning", "info"] * 2
+
+
 def test_an_error_loses_the_advice_to_start_a_node_but_keeps_each_whole_reason():
     error = unreachable({"a": "not trusted (unknown CA); give a CA (ca_file)", "b": "refused"})
     text = "no node answers at a (not trusted (unknown CA); give a CA (ca_file)), b (refused)"
