@@ -247,6 +247,16 @@ def test_a_position_that_is_not_a_number_is_refused_before_connecting(monkeypatc
         runpy.run_path(str(PATH), run_name="__main__")
 
 
+def test_the_maker_passes_the_feed_addresses_to_its_instance(monkeypatch):
+    monkeypatch.setenv("RAFTBOOK_FEED_URL", feed_urls := "http://127.0.0.1:8104,http://127.0.0.1:8105")
+    monkeypatch.setattr(sys, "argv", [str(PATH), "http://127.0.0.1:8101", "maker"])
+    monkeypatch.setattr(signal, "signal", Mock())
+    monkeypatch.setattr(raftbook, "Instance", instance := Mock(side_effect=SystemExit))
+    with pytest.raises(SystemExit):
+        runpy.run_path(str(PATH), run_name="__main__")
+    assert instance.call_args.kwargs["feed_urls"] == feed_urls
+
+
 def test_the_tutorial_passes_its_doctests():
     result = doctest.testfile(str(PROJECT_FOLDER / "docs" / "market-maker.md"), module_relative=False)
     assert result.attempted > 15
