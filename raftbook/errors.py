@@ -380,3 +380,9 @@ class InstanceStoppedError(ProblemError, VenueFaultError):
     """The answer of an `Instance` that has stopped, since its venue is at fault. No command was accepted."""
 
     STATUS = 410
+
+
+def without_advice(text: str) -> str:
+    """Returns the cause in an error's text. The advice follows the first semicolon that is not in brackets."""
+    ends = (at for at, sign in enumerate(text) if sign == ";" and text.count("(", 0, at) <= text.count(")", 0, at))
+    return text[: next(ends, None)]

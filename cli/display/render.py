@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from cli.display.adjustments import event_words, settled_at
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
 from cli.display.venue import limits_words, moment, schedule_words
+from raftbook.errors import without_advice
 from raftbook.queries.attention import release_text
 from raftbook.vocabulary.commands import SetLimits
 
@@ -490,8 +491,7 @@ def verification_table(verification: Verification) -> FittingTable:
             verdict = ("its history differs", "bold red")
         elif node.node_id in verification.missing:
             # The advice would make the cell too wide.
-            problem, _, _advice = (node.problem or "not compared").partition(";")
-            verdict = (problem, "yellow")
+            verdict = (without_advice(node.problem or "not compared"), "yellow")
         elif node.node_id in verification.unfinished_histories:
             verdict = ("its history is not ready", "yellow")
         else:
