@@ -244,7 +244,8 @@ async def test_closing_the_client_ends_a_session_that_waits_for_a_crowd(is_close
         if is_closed_first:
             await venue.http.aclose()
         await venue.sockets[0].say(StreamEndedError("gone"))
-        await venue.http.aclose()
+        if not is_closed_first:
+            await venue.http.aclose()
         await moment()
         assert session.has_ended
         assert session._task.done()
