@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raftbook.extras.sandbox.memory.exchange import in_memory
     from raftbook.instance.handle import Instance
 
-__version__ = "0.15.0"
+__version__ = "0.16.0"
 
 __all__ = [
     "Instance",
