@@ -13,6 +13,7 @@ from raftbook.client import paging
 from raftbook.client.arguments import (
     NumberLike,
     TimeLike,
+    account_field,
     as_document,
     freshness,
     given,
@@ -321,6 +322,7 @@ class Reads(Connected):
         self,
         *,
         account: AccountLike = UNSET,
+        to_account: AccountLike = UNSET,
         reference: IdLike | UnsetType = UNSET,
         limit: Limit = None,
         cursor: str | None = None,
@@ -329,7 +331,12 @@ class Reads(Connected):
         """Returns the open holds, sorted by account and reference. `limit` and `cursor` are as in `fills`.
 
         With `reference`, it returns that hold, even if it has ended. `history("holds")` has all ended ones.
+        With `to_account`, it returns only open holds that will pay that account, from anybody or from `account`.
         """
+        if to_account is not UNSET:
+            filters = {**account_field(account), **_payment(reference), **texts(to_account=to_account)}
+            ask = partial(self._connection.read, "/v1/holds", **filters)
+            return table_of("Hold", await paging.rows(ask, read, limit, cursor))
         ask = self._ask("/v1/holds", account, **_payment(reference))
         if reference is UNSET:
             return table_of("Hold", await paging.rows(ask, read, limit, cursor))

@@ -10,6 +10,7 @@ listings         selects the instruments and questions of a listing
 markets          status, ticker, depth, trades and schedule of an instrument
 orders           single orders and lists; order_search finds orders among very many
 accounts         balances, fees, and the totals of money
+holds            open holds, by owner or by payee
 contracts        positions and payouts
 adjustments      corrections, dividends, questions with several answers, and dry runs
 sessions         FIX sessions, as an operator sees them

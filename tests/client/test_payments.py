@@ -45,7 +45,8 @@ def free(venue, account):
 def test_an_escrow_counts_once_and_is_found_open_or_ended(venue):
     deal = UUID(int=7)
     opened = venue.hold(7, "GOLD", 50, reference=deal, to_account=8, expire_time=FRIDAY)["hold"]
-    assert venue.holds() == venue.holds(account=7, reference=deal) == [opened]
+    assert venue.holds() == venue.holds(account=7, reference=deal) == venue.holds(to_account=8) == [opened]
+    assert venue.holds(to_account=7) == []
     assert (opened["expire_time"], free(venue, 7)) == (FRIDAY.timestamp() * 10**9, {"GOLD": 50, "ORE": 3})
     assert ["duplicate" in venue.capture(7, reference=deal, amount=30) for _ in range(2)] == [False, True]
     refused = venue.release(7, reference=deal)
@@ -82,6 +83,7 @@ def test_the_command_line_says_what_has_moved(tmp_path):
     with served_node(*GAME) as url:
         deal = ("--account", "7", "--reference", "deal")
         assert "hold 7 50 GOLD deal to 8 open" in run("hold", "50", "GOLD", "--to", "8", *deal)
+        assert ["deal" in run("holds", "--to", payee) for payee in "87"] == [True, False]
         assert "hold 7 50 GOLD deal to 8 captured 30" in run("capture", "30", *deal)
         assert "hold_ended" in run("release", *deal)
         assert "captured" in run("holds", *deal)

@@ -157,6 +157,7 @@ def _leg(text: str) -> dict[str, str]:
 def holds(
     *,
     account: str | None = options.text("--account", "ACCOUNT", "Only holds of this account."),
+    to_account: str | None = options.text("--to", "ACCOUNT", "Only open holds that will pay this account."),
     reference: str | None = options.text("--reference", "REFERENCE", "Only this hold of the account, even if ended."),
     read: options.Read,
     access: Access,
@@ -164,7 +165,8 @@ def holds(
 ) -> None:
     """Lists the open holds. `raftbook history export --what holds` writes the ended ones to a file."""
     names: dict[str, Any] = {"account": options.or_unset(account), "reference": options.or_unset(reference)}
-    found = read_table(access, lambda client: of_account(client, account, client.holds(**names, **read._asdict())))
+    names |= {"to_account": options.or_unset(to_account), **read._asdict()}
+    found = read_table(access, lambda client: of_account(client, account or to_account, client.holds(**names)))
     print_result(found, output, partial(FittingTable, "holds", HOLDS), partial(print_rows, HOLD_COLUMNS))
 
 

@@ -12,12 +12,16 @@ from raftbook.vocabulary.records import HoldRecord
 
 @final
 class OpenHolds:
-    """`by_account` has the open holds by account and reference, oldest first. They are never forgotten."""
+    """`by_account` has the open holds by account and reference, oldest first. They are never forgotten.
 
-    __slots__ = ("_expiries", "by_account", "next_expiry")
+    `names` serves reads. It has ("", account, reference) of each hold, and the same with its payee in front.
+    """
+
+    __slots__ = ("_expiries", "by_account", "names", "next_expiry")
 
     def __init__(self) -> None:
         self.by_account: dict[str, dict[str, HoldRecord]] = {}
+        self.names = SortedList()
         self._expiries = SortedList()
         self.next_expiry: int | None = None
 
@@ -27,6 +31,9 @@ class OpenHolds:
 
     def add(self, hold: HoldRecord) -> None:
         self.by_account.setdefault(hold.account, {})[hold.reference] = hold
+        self.names.add(("", hold.account, hold.reference))
+        if hold.to_account is not None:
+            self.names.add((hold.to_account, hold.account, hold.reference))
         if hold.expire_time is not None:
             self._expiries.add((hold.expire_time, hold.account, hold.reference))
             self.next_expiry = self._expiries[0][0]
@@ -36,6 +43,9 @@ class OpenHolds:
         del own[hold.reference]
         if not own:
             del self.by_account[hold.account]
+        self.names.remove(("", hold.account, hold.reference))
+        if hold.to_account is not None:
+            self.names.remove((hold.to_account, hold.account, hold.reference))
         if hold.expire_time is not None:
             self._expiries.remove((hold.expire_time, hold.account, hold.reference))
             self.next_expiry = self._expiries[0][0] if self._expiries else None

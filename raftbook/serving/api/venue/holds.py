@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from heapq import nsmallest
+from itertools import islice
 from typing import Final
 
 from starlette.requests import Request
 
+from raftbook.basics.references import stored_reference
 from raftbook.formats.json import documents, record_to_json
-from raftbook.queries.references import open_holds_of
+from raftbook.queries.holds import open_holds
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.api.http.history import (
     CURSOR_HEADER,
@@ -20,11 +21,10 @@ from raftbook.serving.api.http.history import (
     of_reference,
 )
 from raftbook.serving.api.reading.query import ACCOUNT, Parameter, Query, integer_parameter, settle_read
-from raftbook.serving.api.venue.pages import NEXT_PAGE, first_names
-from raftbook.serving.server.formats.slices import SMALL_READING, Items
+from raftbook.serving.api.venue.pages import NEXT_PAGE, SLICE_NAMES
+from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.vocabulary.fields import pattern_of
-from raftbook.vocabulary.records import HoldRecord
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 
 _TAG: Final = "Accounts"
@@ -36,41 +36,56 @@ _CURSOR: Final = Parameter(
 _LIMIT: Final = integer_parameter(
     "limit", "How many holds to return at most.", minimum=1, maximum=10_000, default=1_000
 )
+_TO_ACCOUNT: Final = Parameter("to_account", ACCOUNT.schema, "Only those that will pay this account.")
+_SEARCH: Final = Parameter("search", REFERENCE.schema, "Only those whose account, payee or reference is this text.")
 
 
 class HoldHandlers(Handlers):
     @read_endpoint(
-        "/v1/holds", list[documents.Hold], query=(ACCOUNT, REFERENCE, _CURSOR, _LIMIT), tag=_TAG, headers=NEXT_PAGE
+        "/v1/holds",
+        list[documents.Hold],
+        query=(ACCOUNT, _TO_ACCOUNT, REFERENCE, _SEARCH, _CURSOR, _LIMIT),
+        tag=_TAG,
+        headers=NEXT_PAGE,
     )
     async def list_holds(self, request: Request, query: Query) -> Reading:
         """The open holds, sorted by account and reference.
 
         Without `account`, the answer has the holds of all accounts that the caller's key is for.
+        A key for `to_account` sees every hold that will pay it, whoever owns the hold.
         """
-        accounts = caller_of(request.scope).accounts_for(query["account"])
+        caller, account, payee = caller_of(request.scope), query["account"], query["to_account"]
+        accounts: tuple[str, ...] | None
+        if payee is not None and (account is None or caller.is_for(payee)):
+            caller.check_account(payee)
+            accounts = None if account is None else (account,)
+        else:
+            accounts = caller.accounts_for(account)
         reference, limit = of_reference(query, accounts), query["limit"]
+        search = query["search"] and stored_reference(query["search"])
         first_account, _, digits = (query["cursor"] or "").partition(",")
         first = first_account, bytes.fromhex(digits).decode("latin-1")
+        # A search looks at a limited number of holds, so its page may be short.
+        most = limit if search is None else max(limit, SLICE_NAMES)
+        if reference is not None and accounts is not None:
+            first, most = max(first, (accounts[0], reference)), 1
         await settle_read(self._service, query)
 
         async def read() -> HttpAnswer:
-            names = [*open_holds_of(self._reads.state)] if accounts is None else accounts
-            # The first account may have no hold left after the cursor, and one more hold shows that a page follows.
-            names = await first_names(names, first_account, limit + 2, self._service.slices.yield_now)
-            found, by_account = list[HoldRecord](), open_holds_of(self._reads.state)
-            for account in names:
-                if len(found) <= limit and (own := by_account.get(account)):
-                    references = own if reference is None else own.keys() & {reference}
-                    later = (one for one in references if (account, one) >= first)
-                    found += map(own.__getitem__, nsmallest(limit + 1 - len(found), later))
-            headers = {}
-            if len(found) > limit:
-                headers[CURSOR_HEADER] = f"{found[limit].account},{found[limit].reference.encode().hex()}"
-            elif len(names) == limit + 2:  # Some holds have ended meanwhile.
-                headers[CURSOR_HEADER] = f"{names[-1]},7f"
-            return HttpAnswer(Items(found[:limit], record_to_json), self._reads.state.index, headers=headers)
+            state = self._reads.state
+            holds = open_holds(state, accounts, payee, first)
+            wanted = (
+                hold
+                for hold in islice(holds, most)
+                if reference in (None, hold.reference)
+                and search in (None, hold.account, hold.to_account, hold.reference)
+            )
+            found, headers = [*islice(wanted, limit)], {}
+            if reference is None and (following := next(holds, None)):
+                headers[CURSOR_HEADER] = f"{following.account},{following.reference.encode().hex()}"
+            return HttpAnswer(Items(found, record_to_json), state.index, headers=headers)
 
-        return Reading(SMALL_READING + 1 if reference is None else 1, read)
+        return Reading(most, read)
 
     @read_endpoint(
         "/v1/ended-holds", list[documents.Hold], query=(ACCOUNT, REFERENCE, *PAGE), tag="History", headers=HEADERS
