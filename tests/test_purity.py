@@ -263,7 +263,7 @@ def test_the_check_detects_clocks_randomness_and_io(text, found):
     ],
 )
 def test_the_engine_intake_and_market_data_may_not_use_floats_sets_hash_or_id(text, found):
-    for module in ("raftbook.engine.funds", "raftbook.cluster.intake", "raftbook.market_data.candles"):
+    for module in ("raftbook.engine.ledger.funds", "raftbook.cluster.intake", "raftbook.market_data.candles"):
         assert refused_in(module, text) == {found}
     assert refused_in("raftbook.formats.json", text) == set()
 
@@ -283,10 +283,10 @@ def test_the_engine_intake_and_market_data_may_not_use_floats_sets_hash_or_id(te
     ],
 )
 def test_the_engine_has_stricter_purity_rules_than_other_modules(text, found):
-    assert refused_in("raftbook.engine.funds", text) == {found}
+    assert refused_in("raftbook.engine.ledger.funds", text) == {found}
     assert refused_in("raftbook.cluster.intake", text) == set()
 
 
 def test_a_relative_import_cannot_hide_a_module():
     with pytest.raises(AssertionError, match="imports name the whole module"):
-        refused_in("raftbook.engine.funds", "from . import types")
+        refused_in("raftbook.engine.ledger.funds", "from . import types")

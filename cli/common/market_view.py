@@ -307,7 +307,7 @@ def _give_money(exchange: Exchange, view: MarketView) -> None:
         record = HoldRecord(
             *terms, HoldStatus.OPEN, hold["created_at"], hold.get("to_account"), hold.get("expire_time")
         )
-        exchange.funds.add_hold(exchange.registry.account(hold["account"]), record)
+        exchange.add_hold(record)
     for held in view.positions:
         listing, name = exchange.books[held["symbol"]].listing, held["account"]
         settlement, contract = listing.settlement, listing.contract

@@ -24,16 +24,19 @@ Each file imports only files that are listed below it, except for two types that
     schedules.py                `set_schedule`, and the steps that the clock takes
     trading_status.py           instruments, their fees, limits and status, the end of an auction
     controls.py                 accounts that are blocked, `cancel_after`, and `set_account_limits`
-    holds.py                    money that is set aside until it is captured or released
-    transfers.py                deposits, withdrawals and transfers, alone or in a list
-    references.py               lets each reference of a payment count once
-    funds.py                    commands about assets and credit
     api_keys.py                 commands about API keys
     nodes.py                    which nodes belong to the cluster, and which of them should vote
     session_commands.py         commands of FIX sessions: connections, marks, and requests about orders
     list_commands.py            `new_list`: two or three orders that are accepted together, or not at all
     replace_commands.py         `replace`: an order changes, and the others of its list follow
     order_commands.py           new orders and cancels: recognizes repeated ones, checks them, carries them out
+
+    ledger/lists.py             `transfer_list`: legs that run together, or not at all
+    ledger/holds.py             money that is set aside until it is captured or released
+    ledger/transfers.py         deposits, withdrawals and transfers
+    ledger/references.py        lets each reference of a payment count once
+    ledger/old_references.py    how references were forgotten below level 9; skip it unless you read old logs
+    ledger/funds.py             commands about assets and credit
 
     sessions/invariants.py      the invariants of sessions
     sessions/rows.py            sessions in a snapshot
@@ -56,6 +59,8 @@ Each file imports only files that are listed below it, except for two types that
     trading/limits.py           the limits of an instrument: quantities, notional, price band, protection
 
     state/state.py              what the exchange knows: books, accounts, funds, keys, nodes, refusals
+    state/funds.py              the assets, their totals, and debts
+    state/reference_table.py    the references of payments that the exchange remembers
     state/open_holds.py         the holds that have not ended
     state/refused_transfers.py  the references of refused payments
     state/by_symbol.py          a read-only mapping over all symbols

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.engine.broken_trades import break_trade, other_trades_fit
 from raftbook.engine.contracts import REFUNDED, answers_of, is_refunded, price_of_result, profits_of_ruled_out
-from raftbook.engine.funds import units_of
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
+from raftbook.engine.ledger.funds import units_of
 from raftbook.engine.questions import answer_of, enter_prices, prices_of, winners_of
 from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, SELL

@@ -825,19 +825,19 @@ def _check_nodes(state: State) -> None:
 
 def _check_transfers(state: State) -> None:
     """Checks the remembered transfers, but not their count: it can exceed a limit that a later feature level set."""
-    transfers, queue = state.funds.transfers, state.funds.queue
+    transfers, queue = state.references.by_account, state.references.queue
     require(
         (queue is not None) is (state.feature_level >= TRANSFER_LIMIT_LEVEL),
         "transfers share a queue from feature level 4 on",
     )
     if queue is None:
         return
-    funds, is_ledger = state.funds, state.feature_level >= LEDGER_LEVEL
-    for refused in funds.refusals.rows.values():
+    is_ledger = state.feature_level >= LEDGER_LEVEL
+    for refused in state.references.refusals.rows.values():
         let_others_run()
-        is_alone = funds.known(refused.account, refused.reference) is refused
+        is_alone = state.references.known(refused.account, refused.reference) is refused
         require(refused.reason is not None and is_alone, "a refused reference is not in use")
-    for hold in funds.holds.records():
+    for hold in state.open_holds.records():
         let_others_run()
         is_due = hold.expire_time is not None and hold.expire_time <= state.writer.time
         require(hold.status is HoldStatus.OPEN and not is_due, "a hold ends when its time has come")

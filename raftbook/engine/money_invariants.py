@@ -63,7 +63,7 @@ def check_money(state: State) -> None:
     for name, account in state.registry.accounts.items():
         let_others_run()
         held = _held_by_orders(account, held_by_positions.get(name, {}))
-        for hold in funds.holds.by_account.get(name, {}).values():
+        for hold in state.open_holds.by_account.get(name, {}).values():
             held[hold.asset] = held.get(hold.asset, 0) + hold.amount.mantissa
         for asset, balance in account.balances.items():
             # Declared as int: in compiled code, adding i64 values would limit the sums to 64 bits.

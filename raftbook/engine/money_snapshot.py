@@ -36,7 +36,7 @@ _NOT_CANONICAL: Final = "snapshot: what accounts have is not sorted, occurs twic
 
 def money_row(state: State, *, is_needed: bool) -> list[PlainValue] | None:
     """Returns the MoneyRow. If it would be empty, it returns None, unless `is_needed` says that a field follows."""
-    funds, level = state.funds, state.feature_level
+    level = state.feature_level
     assets, own_fees, accounts = _short_lists(state)
     balances: list[PlainValue] = [
         [name, asset, balance.amount, balance.credit_limit]
@@ -44,8 +44,10 @@ def money_row(state: State, *, is_needed: bool) -> list[PlainValue] | None:
         for asset, balance in sorted(state.registry.accounts[name].balances.items())
         if balance.amount or balance.credit_limit
     ]
-    ledger = _ledger(state, plain([*funds.refusals.rows.values()], level), plain(funds.holds.records(), level))
-    values: list[PlainValue] = [assets, balances, own_fees, accounts, plain(funds.known_transfers(), level), ledger]
+    ledger = _ledger(
+        state, plain([*state.references.refusals.rows.values()], level), plain(state.open_holds.records(), level)
+    )
+    values: list[PlainValue] = [assets, balances, own_fees, accounts, plain(state.references.rows(), level), ledger]
     return write_row(MoneyRow, values, level) if is_needed or any(values) else None
 
 
@@ -70,12 +72,19 @@ def _short_lists(state: State) -> list[PlainValue]:
 
 def _ledger(state: State, refusals: list[PlainValue], holds: list[PlainValue]) -> list[PlainValue] | None:
     funds = state.funds
-    used: list[PlainValue] = [asset for asset in funds.assets if funds.transfer_counts.get(asset)]
+    used: list[PlainValue] = [asset for asset in funds.assets if state.references.asset_uses.get(asset)]
     if state.feature_level < LEDGER_LEVEL or not (
-        used or funds.refusals.rows or funds.raised_index or funds.waived_index
+        used or state.references.refusals.rows or state.references.raised_index or state.references.waived_index
     ):
         return None
-    return [funds.raised_index, [*funds.forgotten], funds.waived_index, used, refusals, holds]
+    return [
+        state.references.raised_index,
+        [*state.references.forgotten],
+        state.references.waived_index,
+        used,
+        refusals,
+        holds,
+    ]
 
 
 def each_row(rows: object, use_up: bool) -> Iterator[object]:
@@ -102,10 +111,10 @@ def restore_money(state: State, money: MoneyRow, use_up: bool) -> dict[str, dict
     last_account = ""
     for fields in each_row(money.transfers, use_up):
         answered = _read_reference(state, fields)
-        if funds.queue is None and answered.account < last_account:
+        if state.references.queue is None and answered.account < last_account:
             raise ValueError(_NOT_CANONICAL)
         last_account = answered.account
-        funds.remember(answered)
+        state.references.remember(answered)
     if money.ledger is not None:
         _restore_ledger(state, money.ledger, use_up)
     own_fees: dict[str, dict[str, Fees]] = {}
@@ -134,7 +143,7 @@ def _read_reference(state: State, fields: object) -> AnsweredTransfer:
     row = read_row(AnsweredTransfer, fields, state.feature_level)
     if [row.op, row.asset, row.amount].count(None) != (0 if row.terms is None else 3):
         raise ValueError(f"snapshot: reference {row.reference} must have either its terms or their digest")
-    if state.funds.known(row.account, row.reference) is not None:
+    if state.references.known(row.account, row.reference) is not None:
         raise ValueError(_NOT_CANONICAL)
     if row.hold is not None:
         read_hold(plain(row.hold, state.feature_level))
@@ -143,21 +152,25 @@ def _read_reference(state: State, fields: object) -> AnsweredTransfer:
 
 def _restore_ledger(state: State, ledger: LedgerRow, use_up: bool) -> None:
     funds, last_account = state.funds, ""
-    funds.raised_index, funds.forgotten, funds.waived_index = ledger.raised_index, ledger.forgotten, ledger.waived_index
+    state.references.raised_index, state.references.forgotten, state.references.waived_index = (
+        ledger.raised_index,
+        ledger.forgotten,
+        ledger.waived_index,
+    )
     for asset in ledger.used_assets:
-        funds.note_use(asset)
+        state.references.note_use(asset)
     for fields in each_row(ledger.refusals, use_up):
-        funds.refusals.add(_read_reference(state, fields))
+        state.references.refusals.add(_read_reference(state, fields))
     for fields in each_row(ledger.holds, use_up):
         let_others_run()
         hold: HoldRecord = read_hold(fields)
         asset_record = funds.assets.get(hold.asset)
         if asset_record is None or asset_record.decimals != hold.amount.decimals:
             raise ValueError(f"snapshot: hold {hold.reference} has an unknown asset, or other decimals than it")
-        if hold.account < last_account or funds.known(hold.account, hold.reference) is not None:
+        if hold.account < last_account or state.references.known(hold.account, hold.reference) is not None:
             raise ValueError(_NOT_CANONICAL)
         last_account = hold.account
-        funds.add_hold(state.registry.account(hold.account), hold)
+        state.add_hold(hold)
 
 
 def finish_money(state: State, money: MoneyRow | None, *, is_needed: bool) -> None:
@@ -172,5 +185,5 @@ def finish_money(state: State, money: MoneyRow | None, *, is_needed: bool) -> No
     if money is not None:
         stored = None if money.ledger is None else money.ledger._replace(refusals=[], holds=[])
         found = plain([money.assets, money.own_fees, money.accounts, stored], state.feature_level)
-    if found != ([*short, ledger] if is_needed or any(short) or funds.transfers or ledger else None):
+    if found != ([*short, ledger] if is_needed or any(short) or state.references.by_account or ledger else None):
         raise ValueError(_NOT_CANONICAL)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from raftbook.engine.controls import cancel_due_accounts
-from raftbook.engine.holds import expire_holds
+from raftbook.engine.ledger.holds import expire_holds
 from raftbook.engine.schedules import run_step
 from raftbook.engine.session_commands import forget_idle_sessions
 from raftbook.engine.sessions.table import Sessions
@@ -69,7 +69,7 @@ _TIMERS: Final[list[_Timer]] = [
     ),
     _Timer(lambda _, __: None, lambda state, _, __: start_due_exits(state)),
     _Timer(lambda state, _: state.writer.time if has_unfinished_work(state) else None, _go_on),
-    _Timer(lambda state, _: state.funds.holds.next_expiry, lambda state, _, time: expire_holds(state, time)),
+    _Timer(lambda state, _: state.open_holds.next_expiry, lambda state, _, time: expire_holds(state, time)),
     _Timer(lambda _, sessions: sessions.forget_at, lambda state, sessions, _: forget_idle_sessions(state, sessions)),
 ]
 """The timers, in the order in which they run."""

@@ -50,7 +50,7 @@ def mentioned_accounts(state: State) -> list[str]:
     """Returns all accounts with money, a remembered order or transfer, or a status. Names may repeat."""
     exchange = state.exchange
     registry = exchange.registry
-    return [*registry.accounts, *registry.closed.by_account, *exchange.funds.transfers, *exchange.accounts]
+    return [*registry.accounts, *registry.closed.by_account, *exchange.references.by_account, *exchange.accounts]
 
 
 def usage_of(state: State, account: str, now: int) -> UsageRecord:

@@ -15,7 +15,7 @@ from raftbook.vocabulary.types import LEDGER_LEVEL, MOST_NODES, MOST_SESSIONS, T
 def cap_needs(state: State, now_ns: int) -> Iterator[dict[str, str]]:
     """Yields an operator alert (a need) for each cap that is at least 80 % used. O(keys)."""
     exchange = state.exchange
-    most_kept, transfers = KEPT_IN_ALL * exchange.registry.closed.kept, exchange.funds.queue or ()
+    most_kept, transfers = KEPT_IN_ALL * exchange.registry.closed.kept, exchange.references.queue or ()
     if exchange.feature_level >= LEDGER_LEVEL:
         transfers = ()
     caps = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from raftbook.engine.references import index_to_search, takes_new
+from raftbook.engine.ledger.references import index_to_search, takes_new
 from raftbook.queries import State
 from raftbook.vocabulary.records import HoldRecord
 
@@ -19,21 +19,21 @@ def search_is_enough(state: State, searched_index: int, now: int) -> bool:
 
 
 def waived_index_of(state: State) -> int:
-    return state.exchange.funds.waived_index
+    return state.exchange.references.waived_index
 
 
 def is_known(state: State, account: str, reference: str) -> bool:
     """Whether the exchange can answer for this reference without a search."""
-    return state.exchange.funds.known(account, reference) is not None
+    return state.exchange.references.known(account, reference) is not None
 
 
 def paid_at(state: State, account: str, reference: str) -> int | None:
     """The log time of the accepted payment or the ended hold with this reference, if the exchange still knows it."""
-    own = state.exchange.funds.transfers.get(account)
+    own = state.exchange.references.by_account.get(account)
     known = None if own is None else own.get(reference)
     return None if known is None or known.reason is not None else known.time
 
 
 def open_holds_of(state: State) -> Mapping[str, Mapping[str, HoldRecord]]:
     """The open holds by account and reference. This is not a copy."""
-    return state.exchange.funds.holds.by_account
+    return state.exchange.open_holds.by_account

@@ -53,7 +53,7 @@ def quote_assets_of(state: State) -> Collection[str]:
 
 def last_move_of(state: State) -> object:
     """Returns an object that is replaced by each deposit, withdrawal or transfer, and when a snapshot is loaded."""
-    return state.exchange.funds.last_move
+    return state.exchange.references.last_move
 
 
 def transfers_of(state: State) -> deque[AnsweredTransfer] | None:
@@ -61,7 +61,7 @@ def transfers_of(state: State) -> deque[AnsweredTransfer] | None:
 
     This is not a copy. Loading a snapshot replaces it.
     """
-    return state.exchange.funds.queue
+    return state.exchange.references.queue
 
 
 def assets_of(state: State) -> dict[str, AssetRecord]:

@@ -42,7 +42,7 @@ from tests.engine.exchanges import (
     venue_exchange,
 )
 
-LEDGER = "exchange.feature_level = 9; f = exchange.funds"
+LEDGER = "exchange.feature_level = 9; f = exchange.references"
 SOURCES = [Path(invariants.__file__).with_name(name) for name in ("invariants.py", "money_invariants.py")]
 
 
@@ -346,20 +346,24 @@ class TestInvariantCheck:
             ("bid.fees = None", "it has fees, and holds something, if its instrument has assets"),
             ("bid.held += 1", "it holds what it needs"),
             ("exchange.request.level.number = 4", "transfers share a queue from feature level 4 on"),
-            ("exchange.feature_level = 4; exchange.funds.queue.pop()", "every known transfer is in the queue once"),
-            ("exchange.feature_level = 4; exchange.funds.transfers['x'] = {}", "only while it has references"),
             (
-                "exchange.feature_level = 4; queue = exchange.funds.queue; queue[0] = queue[0]._replace(account='x')",
+                "exchange.feature_level = 4; exchange.references.queue.pop()",
+                "every known transfer is in the queue once",
+            ),
+            ("exchange.feature_level = 4; exchange.references.by_account['x'] = {}", "only while it has references"),
+            (
+                "exchange.feature_level = 4; q = exchange.references.queue; q[0] = q[0]._replace(account='x')",
                 "a transfer is found under its account and reference",
             ),
             (
-                "exchange.feature_level = 4; f = exchange.funds; f.remember(f.queue[0]._replace(account='x', time=-1))",
+                "exchange.feature_level = 4; f = exchange.references;"
+                "f.remember(f.queue[0]._replace(account='x', time=-1))",
                 "transfers are in the order of log time",
             ),
             (f"{LEDGER}; f.refusals.add(f.queue[0])", "a refused reference is not in use"),
-            (f"{LEDGER}; f.add_hold(alice, hold._replace(expire_time=0))", "a hold ends when its time has come"),
+            (f"{LEDGER}; exchange.add_hold(hold._replace(expire_time=0))", "a hold ends when its time has come"),
             (
-                f"{LEDGER}; f.add_hold(alice, hold._replace(reference=[*f.transfers['alice']][0]))",
+                f"{LEDGER}; exchange.add_hold(hold._replace(reference=[*f.by_account['alice']][0]))",
                 "an open hold has its reference alone",
             ),
             (

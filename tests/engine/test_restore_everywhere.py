@@ -16,7 +16,7 @@ from tests.engine.determinism import log_names, logs, state_machine
 
 NOT_STATE = (
     *("request.", "sessions.request.", "refusal", "journal.place", "writer.place"),
-    *("catalog.ended_visits", "funds.last_move", "refused_orders.last_number", "registry.in_books"),
+    *("catalog.ended_visits", "references.last_move", "refused_orders.last_number", "registry.in_books"),
     *("sessions.has_pools", "sessions.pools.", "sessions.share", "timetable.is_used"),
 )
 """The prefixes of what a restore may reset: the scratch space of a command, caches, and counters of work."""

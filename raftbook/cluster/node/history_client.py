@@ -510,6 +510,6 @@ def _witnesses(state: StateMachine, time: int) -> Iterator[Witness]:
     for book in state.exchange.catalog.unarchived():
         trades = witnesses_in(reversed(book.trades), may_have_steps=state.exchange.timetable.is_used)
         yield from islice((trade for trade in trades if trade.time <= time), _WITNESSES)
-    for transfers in state.exchange.funds.transfers.values():
+    for transfers in state.exchange.references.by_account.values():
         done = (one for one in reversed(transfers.values()) if one.reason is None and one.time <= time)
         yield from (Witness(one.time, encode_plain(one.reference)) for one in islice(done, _WITNESSES))

@@ -554,6 +554,10 @@ class EventWriter:
         """Write the refusal for a duplicate of a refused command. As in `repeated`, it gets no sequence number."""
         self._refusal(kind, request, reason, detail, book, NONE, order, TRUE)
 
+    def refused_as(self, kind: int, request: EngineRequest, shown: bytes, reason: Reason, detail: str | None) -> None:
+        """Write a refusal whose event has the encoded command `shown` in place of the current one."""
+        self._refusal(kind, request, reason, detail, None, NONE, None, FALSE, shown)
+
     def _refusal(
         self,
         kind: int,
@@ -564,6 +568,7 @@ class EventWriter:
         sequence: i64,
         order: Order | bytes | None,
         duplicate: int,
+        shown: bytes | None = None,
     ) -> None:
         out = self._out
         self.event_count += 1
@@ -575,7 +580,9 @@ class EventWriter:
             out.write(book.listing.text)
         write_integer(out, sequence)
         out.write(self._place)
-        if request.original is not None and isinstance(request.original, Malformed):
+        if shown is not None:
+            write_refused_command(out, shown, 0)
+        elif request.original is not None and isinstance(request.original, Malformed):
             write_malformed(out, request.original)
         else:
             write_refused_command(out, request.encoded(), request.begin)

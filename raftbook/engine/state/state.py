@@ -4,8 +4,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections import OrderedDict, deque
-from itertools import chain
+from collections import deque
 from operator import attrgetter
 from typing import TYPE_CHECKING, final
 
@@ -14,12 +13,14 @@ from mypy_extensions import mypyc_attr
 from raftbook.engine.state.account import Account
 from raftbook.engine.state.by_symbol import BySymbol
 from raftbook.engine.state.catalog import Catalog
+from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.engine.state.event_writer import EventWriter
 from raftbook.engine.state.feature_level import FeatureLevel
+from raftbook.engine.state.funds import Funds
 from raftbook.engine.state.open_holds import OpenHolds
 from raftbook.engine.state.order import order_of
+from raftbook.engine.state.reference_table import ReferenceTable, digest_row
 from raftbook.engine.state.refused_orders import RefusedOrders
-from raftbook.engine.state.refused_transfers import RefusedTransfers
 from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, EngineRequest
 from raftbook.engine.state.senders import Senders
@@ -27,8 +28,7 @@ from raftbook.engine.state.steady_dict import SteadyDict
 from raftbook.engine.state.terms import OrderRequest
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, BalanceRecord, HoldRecord, KeyRecord
-from raftbook.vocabulary.references import terms_of_hold
+from raftbook.vocabulary.records import AccountRecord, HoldRecord, KeyRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
 from raftbook.vocabulary.types import (
     LEDGER_LEVEL,
@@ -37,11 +37,9 @@ from raftbook.vocabulary.types import (
     RETRIES_LEVEL,
     TAPE_LEVEL,
     TRANSFER_LIMIT_LEVEL,
-    TRANSFERS_KEPT_NS,
     VENUE_LEVEL,
     WORK_LEVEL,
     AdjustmentType,
-    Number,
     Role,
     WorkLimits,
 )
@@ -51,7 +49,6 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
-    from raftbook.engine.instrument.amounts import Balance
     from raftbook.engine.instrument.contract import Contract
     from raftbook.engine.state.order import Order
     from raftbook.engine.state.order_book import OrderBook
@@ -98,183 +95,6 @@ class ApiKeys:
             other.role is Role.ADMIN and other.revoked_at is None and other is not record
             for other in self.records.values()
         )
-
-
-@final
-class Funds:
-    """The assets, their totals, and the remembered transfers.
-
-    `assets`, `came_in` (deposits minus withdrawals) and `credit` (the sum of all credit limits) are by asset.
-
-    `transfers` has the answered transfers by account and reference, oldest first. From feature level 4 on, `queue` has
-    those of all accounts, in the order in which they are forgotten; below that level it is None. `transfer_counts`
-    counts the accepted ones by asset. `last_move` changes with each accepted one. Only caches read it.
-
-    From level 9 on, these have only accepted payments and ended holds, and an asset's count never falls. LedgerRow
-    describes the other fields.
-
-    A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
-    indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
-    still include repaid debts.
-    """
-
-    __slots__ = (
-        "_debtors",
-        "_most_owed",
-        "assets",
-        "came_in",
-        "credit",
-        "forgotten",
-        "holds",
-        "last_move",
-        "queue",
-        "raised_index",
-        "refusals",
-        "transfer_counts",
-        "transfers",
-        "waived_index",
-    )
-
-    def __init__(self) -> None:
-        self.assets: dict[str, AssetRecord] = {}
-        self.came_in: dict[str, int] = {}
-        self.credit: dict[str, int] = {}
-        self.transfers: dict[str, OrderedDict[str, AnsweredTransfer]] = {}
-        self.queue: deque[AnsweredTransfer] | None = None
-        self.transfer_counts: dict[str, int] = {}
-        self.last_move = object()
-        self.refusals = RefusedTransfers()
-        self.holds = OpenHolds()
-        self.forgotten = (0, 0)
-        self.raised_index = self.waived_index = 0
-        self._debtors: dict[str, dict[str, Balance]] = {}
-        self._most_owed: dict[str, int] = {}
-
-    def add_asset(self, record: AssetRecord) -> None:
-        self.assets[record.asset] = record
-        self.came_in[record.asset] = self.credit[record.asset] = 0
-
-    def has_room_for(self, asset: str, amount: int) -> bool:
-        """Whether the asset's balances, credit limits and debts still fit 64 bits together after adding `amount`."""
-        room = MAX_INTEGER - self.came_in[asset] - self.credit[asset] - amount
-        return room >= self._most_owed.get(asset, 0) or room >= sum(self.debts(asset).values())
-
-    def note_debt(self, account: str, asset: str, balance: Balance) -> None:
-        """Adds the balance to the index if it has a debt. O(1)."""
-        if balance.debt > 0:
-            self._debtors.setdefault(asset, {})[account] = balance
-            self._most_owed[asset] = self._most_owed.get(asset, 0) + balance.debt
-
-    def debts(self, asset: str) -> dict[str, int]:
-        """The debts in this asset by account, in no fixed order. O(debtors)."""
-        debtors = {name: balance for name, balance in self._debtors.get(asset, {}).items() if balance.free < 0}
-        debts = {name: balance.debt for name, balance in debtors.items()}
-        self._debtors[asset], self._most_owed[asset] = debtors, sum(debts.values())
-        return debts
-
-    def balance(self, account: Account, asset: str) -> Balance:
-        """The account's balance of this asset, created if needed. O(1)."""
-        # Use the asset's own string as the key: a dictionary finds an identical object faster.
-        return account.balance(self.assets[asset].asset)
-
-    def known(self, account: str, reference: str) -> AnsweredTransfer | None:
-        """What the exchange itself knows of a reference: a payment, a hold, a refusal, or nothing. O(1)."""
-        of_account = self.transfers.get(account)
-        if of_account is not None and reference in of_account:
-            return of_account[reference]
-        hold = self.holds.get(account, reference)
-        if hold is not None:
-            return AnsweredTransfer(account, reference, None, None, None, None, 0, terms=terms_of_hold(hold), hold=hold)
-        return self.refusals.rows.get((account, reference))
-
-    def remember(self, answered: AnsweredTransfer) -> None:
-        of_account = self.transfers.get(answered.account)
-        if of_account is None:
-            of_account = self.transfers[answered.account] = OrderedDict()
-        of_account[answered.reference] = answered
-        if self.queue is not None:
-            self.queue.append(answered)
-        if answered.reason is None:
-            self.last_move = answered
-            if answered.asset is not None:
-                self.note_use(answered.asset)
-
-    def note_use(self, asset: str) -> None:
-        self.transfer_counts[asset] = self.transfer_counts.get(asset, 0) + 1
-
-    def add_hold(self, account: Account, hold: HoldRecord) -> None:
-        self.holds.add(hold)
-        self.balance(account, hold.asset).held += hold.amount.mantissa
-        self.note_use(hold.asset)
-
-    def index_of(self, answered: AnsweredTransfer) -> int:
-        """The log index that a search must reach to cover this reference."""
-        return self.raised_index if answered.log_index is None else answered.log_index
-
-    def forget_oldest(self) -> None:
-        """From level 9 on: leaves the oldest reference to the histories."""
-        assert self.queue is not None
-        oldest = self.queue.popleft()
-        self._drop(oldest)
-        self.forgotten = self.index_of(oldest), oldest.time
-
-    def forget(self, answered: AnsweredTransfer) -> None:
-        self._drop(answered)
-        if answered.reason is None and answered.asset is not None:
-            self.transfer_counts[answered.asset] -= 1
-
-    def _drop(self, answered: AnsweredTransfer) -> None:
-        of_account = self.transfers[answered.account]
-        del of_account[answered.reference]
-        if not of_account:
-            del self.transfers[answered.account]
-
-    def set_refusals_apart(self, log_index: int) -> None:
-        """Moves the refusals to their own table, as level 9 requires. O(references)."""
-        if self.queue:
-            self.raised_index = log_index
-            for answered in self.queue:
-                if answered.reason is not None:
-                    self._drop(answered)
-                    self.refusals.add(answered)
-            self.queue = deque([answered for answered in self.queue if answered.reason is None])
-
-    def forget_old(self, account: str, now: int, kept: int) -> None:
-        """At feature level 3: forget the account's old transfers, except its last `kept`. O(1) for each one."""
-        answered = self.transfers.get(account)
-        while answered is not None and len(answered) > kept:
-            oldest = next(iter(answered.values()))
-            if now <= oldest.time + TRANSFERS_KEPT_NS:
-                break
-            self.forget(oldest)
-
-    def share(self, now: int, kept: int) -> None:
-        """Put all accounts' transfers into one queue, as feature level 4 requires. O(n log n).
-
-        The queue is sorted by time, and then by account.
-        """
-        if self.queue is None:
-            for account in self.transfers:
-                self.forget_old(account, now, kept)
-            self.queue = deque(sorted(self.known_transfers(), key=attrgetter("time")))
-
-    def known_transfers(self) -> list[AnsweredTransfer]:
-        """All remembered transfers, in the order in which a snapshot stores them."""
-        if self.queue is not None:
-            return list(self.queue)
-        return list(chain.from_iterable([self.transfers[account].values() for account in sorted(self.transfers)]))
-
-    def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
-        """The non-zero balances, sorted by account and asset. `account` and `asset` filter them, unless None."""
-        found: list[BalanceRecord] = []
-        for name in sorted(registry.accounts) if account is None else [account]:
-            known = registry.accounts.get(name)
-            for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
-                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit or balance.held):
-                    decimals = self.assets[of_asset].decimals
-                    amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
-                    found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
-        return found
 
 
 @final
@@ -397,7 +217,9 @@ class State:
         "most_forgotten",
         "nodes",
         "old_invitations",
+        "open_holds",
         "rechecks_auctions",
+        "references",
         "refusal",
         "refused_orders",
         "registry",
@@ -416,6 +238,8 @@ class State:
         self.nodes: dict[str, NodeRecord] = {}
         self.old_invitations: dict[str, int] = {}
         self.funds = Funds()
+        self.open_holds = OpenHolds()
+        self.references = ReferenceTable(self.open_holds)
         self.adjustments = Adjustments()
         self.accounts: dict[str, AccountRecord] = {}
         self.cancel_times: list[tuple[int, str]] = []
@@ -452,9 +276,9 @@ class State:
             self.registry.closed.share()
         self.registry.closed.has_table = level >= RETRIES_LEVEL
         if level >= TRANSFER_LIMIT_LEVEL:
-            self.funds.share(self.writer.time, self.registry.closed.kept)
+            self.references.share(self.writer.time, self.registry.closed.kept)
         if is_new_ledger:
-            self.funds.set_refusals_apart(self.writer.log_index)
+            self.references.set_refusals_apart(self.writer.log_index)
         if level >= VENUE_LEVEL:
             self.request.least_price = BELOW_ZERO
         self.writer.tape.is_on = level >= TAPE_LEVEL
@@ -507,12 +331,22 @@ class State:
         else:
             self.accounts[name] = record
 
+    @property
+    def most_references(self) -> int:
+        """The number of accepted references that the exchange keeps."""
+        return KEPT_IN_ALL * self.registry.closed.kept
+
+    def add_hold(self, hold: HoldRecord) -> None:
+        self.open_holds.add(hold)
+        self.funds.balance(self.registry.account(hold.account), hold.asset).held += hold.amount.mantissa
+        self.references.note_use(hold.asset)
+
     def reference_row(
         self, account: str, reference: str, terms: int, hold: HoldRecord | None = None
     ) -> AnsweredTransfer:
         """The row of a list or a hold that is answered now."""
         time, log_index = self.writer.time, self.writer.log_index
-        return AnsweredTransfer(account, reference, None, None, None, None, time, None, None, log_index, terms, hold)
+        return digest_row(account, reference, terms, hold, time, log_index)
 
     def is_blocked(self, account: str) -> bool:
         """Whether the account may not enter or replace orders."""

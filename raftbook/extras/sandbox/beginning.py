@@ -50,7 +50,7 @@ def write_beginning(plan: Plan, folder: Path) -> None:
     results.append(_accepted(_apply(state, earliest(now), Traders(plan.values, plan.seed).opening(exchange))))
     # Keep few closed orders, since every reset loads them. But `kept` also limits the remembered transfer ids, to
     # KEPT_IN_ALL * `kept`, so it must be large enough for the deposits made so far.
-    exchange.registry.closed.kept = len(exchange.funds.queue or ()) // KEPT_IN_ALL + 1 + len(plan.pairs)
+    exchange.registry.closed.kept = len(exchange.references.queue or ()) // KEPT_IN_ALL + 1 + len(plan.pairs)
     histories = [config.node_folder(node.id, folder) / HISTORY_PATH for node in config.nodes]
     for history in histories:
         history.parent.mkdir(parents=True)

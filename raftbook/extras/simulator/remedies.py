@@ -45,9 +45,9 @@ from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.cluster.replication.voter_side import VoterSide
 from raftbook.engine import order_commands
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.state.reference_table import ReferenceTable
 from raftbook.engine.state.request import EngineRequest
 from raftbook.engine.state.senders import Senders
-from raftbook.engine.state.state import Funds
 from raftbook.errors import StorageError
 from raftbook.extras.simulator.accidents import live_with_accidents
 from raftbook.extras.simulator.life import Life, live
@@ -345,7 +345,7 @@ def _another_order(_: Any, state: Any, request: EngineRequest, _known: Any) -> A
     return order_commands.new_order(state, request)
 
 
-_remedy("a transfer counts once", OWN, Funds, "remember")(lambda *_: None)
+_remedy("a transfer counts once", OWN, ReferenceTable, "remember")(lambda *_: None)
 _remedy("a history knows old references", OWN, ReferenceIndex, "_add")(lambda *_: None)
 _remedy("nothing is executed late", OWN, EngineRequest, "is_late")(lambda *_: False)
 _remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lambda _, _clocks, own_ns, *_others: own_ns)

@@ -97,7 +97,7 @@ class KnownAccounts:
             account.open_orders or any(balance.amount or balance.credit_limit for balance in account.balances.values())
         ):
             return True
-        latest = islice(reversed(self._exchange.funds.transfers.get(name, {}).values()), MOST_COMPARED)
+        latest = islice(reversed(self._exchange.references.by_account.get(name, {}).values()), MOST_COMPARED)
         return (
             bool(registry.closed.by_account.get(name))
             or any(transfer.reason is None for transfer in latest)

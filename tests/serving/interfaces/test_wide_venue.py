@@ -51,9 +51,9 @@ class Shop:
     units = {"price_decimals": 1, "quantity_decimals": 0}  # noqa: RUF012
 
     def move(self, op, account, asset, amount, reference=None, **to):
-        before, reference = self.exchange.funds.last_move, reference or f"r{next(self._numbers)}"
+        before, reference = self.exchange.references.last_move, reference or f"r{next(self._numbers)}"
         self.run(op, account=account, asset=asset, amount=str(amount), reference=reference, **to)
-        if self.exchange.funds.last_move is not before:
+        if self.exchange.references.last_move is not before:
             self.came_in[account][asset] += amount if op == "deposit" else -amount
             for other in to.values():
                 self.came_in[other][asset] += amount

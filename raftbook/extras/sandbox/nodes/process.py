@@ -213,7 +213,7 @@ class Node:
     async def report(self) -> tuple[list[str], list[str]]:
         """Returns (the users' latest orders, this node's latest refusals), as lines of text."""
         exchange = self._service.state.exchange
-        accounts = [account for account in exchange.funds.transfers if account not in TRADERS]
+        accounts = [account for account in exchange.references.by_account if account not in TRADERS]
         orders = [order for account in accounts for order in exchange.orders(account, open_only=False)[-_ORDERS_TOLD:]]
         latest = sorted(orders, key=lambda order: order.order_id)[-_ORDERS_TOLD:]
         refusals = [*self._service.submissions.refusals]

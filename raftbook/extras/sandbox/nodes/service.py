@@ -55,7 +55,7 @@ class SandboxSubmissions(Submissions):
             deposit
             for account in dict.fromkeys(accounts)
             if self.has_play_money
-            and account not in exchange.funds.transfers
+            and account not in exchange.references.by_account
             and account not in fee_accounts
             and IDENTIFIER_PATTERN.fullmatch(account)
             for deposit in deposits_for(account, exchange.assets, self._values)

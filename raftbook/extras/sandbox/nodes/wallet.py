@@ -83,7 +83,7 @@ def _in_bitcoin(call: Call, asset: str) -> Decimal:
 def _transfers(call: Call, kind: TransferType) -> list[AnsweredTransfer]:
     """Returns the requested page of the account's deposits or withdrawals, newest first."""
     values, (from_time, to_time) = call.values, call.times()
-    known = call.reads.state.exchange.funds.transfers.get(call.known_signer.account)
+    known = call.reads.state.exchange.references.by_account.get(call.known_signer.account)
     found = [
         one
         for one in reversed([*known.values()] if known else [])
@@ -128,7 +128,7 @@ async def _status(_: Call) -> Json:
 
 async def _permissions(call: Call) -> Json:
     """Returns the key's permissions. Its `createTime` is the time of the account's first transfer."""
-    known = call.reads.state.exchange.funds.transfers.get(call.known_signer.account)
+    known = call.reads.state.exchange.references.by_account.get(call.known_signer.account)
     created_at = next(iter(known.values())).time if known else call.reads.log_time_now
     lacking = """ipRestrict enableWithdrawals enableInternalTransfer permitsUniversalTransfer enableMargin enableFutures
         enableVanillaOptions enablePortfolioMarginTrading enableFixApiTrade enableFixReadOnly"""

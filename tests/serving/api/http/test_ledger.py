@@ -133,7 +133,7 @@ class TestBeyondTheTable:
         for start in range(0, 60, 5):
             batch = [{"op": "deposit", **ONE, "account": "cat", "reference": f"{start + n}"} for n in range(5)]
             assert {report["status"] for report in await post(http, "/v1/commands", batch)} == {"accepted"}
-        assert service.state.exchange.funds.known("alice", "deal") is None
+        assert service.state.exchange.references.known("alice", "deal") is None
 
     async def test_a_repeat_counts_once(self, http):
         before = await get(http, "/v1/balances")

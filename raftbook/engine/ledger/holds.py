@@ -5,10 +5,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.funds import amount_text, units_of
 from raftbook.engine.instrument.amounts import Refusal
-from raftbook.engine.references import NOT_SEARCHED, answer_once, covers_forgotten
-from raftbook.engine.transfers import move, refusal_of_outflow, refusal_of_payer
+from raftbook.engine.ledger.funds import amount_text, units_of
+from raftbook.engine.ledger.references import (
+    DUPLICATE,
+    NEW,
+    NOT_SEARCHED,
+    covers_forgotten,
+    forget_covered,
+    look_up,
+    refuse_new,
+    refuse_used,
+)
+from raftbook.engine.ledger.transfers import move, refusal_of_outflow, refusal_of_payer
 from raftbook.vocabulary.codes import HOLD_CHANGED, TRANSFERRED
 from raftbook.vocabulary.command_bytes import encode_command
 from raftbook.vocabulary.commands import Capture, Hold, Release
@@ -18,7 +27,6 @@ from raftbook.vocabulary.types import HoldStatus, Number, Reason, TransferType
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 
 _OPEN: Final = HoldStatus.OPEN
 _CAPTURED: Final = HoldStatus.CAPTURED
@@ -33,7 +41,19 @@ def hold(state: State, command: Hold) -> None:
     asked = state.reference_row(
         command.account, command.reference, terms_of_hold(_record(state, command, command.amount))
     )
-    answer_once(state, command, asked, _open, _repeat)
+    finding = look_up(state, command, asked)
+    if finding is NEW:
+        if (refusal := _open(state, command)) is None:
+            forget_covered(state, command, 2)
+        else:
+            refuse_new(state, asked, refusal)
+        return
+    known = state.references.known(command.account, command.reference)
+    record = command.hold if known is None else known.hold
+    if finding is DUPLICATE and record is not None:
+        state.writer.changed(HOLD_CHANGED, record, True)
+    else:
+        refuse_used(state, finding, asked)
 
 
 def _record(state: State, command: Hold, amount: Number) -> HoldRecord:
@@ -41,7 +61,7 @@ def _record(state: State, command: Hold, amount: Number) -> HoldRecord:
     return HoldRecord(*terms, _OPEN, state.writer.time, command.to_account, command.expire_time)
 
 
-def _open(state: State, command: Hold, _asked: AnsweredTransfer) -> Refusal | None:
+def _open(state: State, command: Hold) -> Refusal | None:
     funds, name, asset = state.funds, command.account, command.asset
     units = units_of(state, asset, command.amount)
     if isinstance(units, Refusal):
@@ -52,24 +72,18 @@ def _open(state: State, command: Hold, _asked: AnsweredTransfer) -> Refusal | No
     if refusal is not None:
         return refusal
     most: int = state.registry.limits.most_orders(name)
-    if 0 < most <= len(funds.holds.by_account.get(name, ())):
+    if 0 < most <= len(state.open_holds.by_account.get(name, ())):
         detail = f"the account may have {most} open holds, as its max_open_orders says; capture or release one first"
         return Refusal(Reason.TOO_MANY_HOLDS, detail)
     record = _record(state, command, Number(units, funds.assets[asset].decimals))
-    funds.add_hold(state.registry.account(name), record)
+    state.add_hold(record)
     state.writer.changed(HOLD_CHANGED, record, False)
     return None
 
 
-def _repeat(state: State, _command: Hold, known: AnsweredTransfer) -> bool:
-    if known.hold is not None:
-        state.writer.changed(HOLD_CHANGED, known.hold, True)
-    return known.hold is not None
-
-
 def end_hold(state: State, command: Capture | Release) -> None:
     """Captures or releases a hold. It needs no room and no free money. O(log holds)."""
-    record = state.funds.holds.get(command.account, command.reference)
+    record = state.open_holds.get(command.account, command.reference)
     if record is None:
         _answer_without_open_hold(state, command)
     elif state.is_late(command.not_after):
@@ -81,7 +95,7 @@ def end_hold(state: State, command: Capture | Release) -> None:
 
 
 def _answer_without_open_hold(state: State, command: Capture | Release) -> None:
-    known = state.funds.known(command.account, command.reference)
+    known = state.references.known(command.account, command.reference)
     ended = command.hold if known is None else known.hold
     if ended is None:
         is_covered = covers_forgotten(state, command.searched_index or 0, state.writer.time)
@@ -120,21 +134,19 @@ def _capture(state: State, record: HoldRecord, wanted: Number) -> Refusal | None
 
 def _end(state: State, record: HoldRecord, status: HoldStatus, captured: Number | None) -> None:
     funds = state.funds
-    funds.holds.remove(record)
+    state.open_holds.remove(record)
     funds.balance(state.registry.account(record.account), record.asset).held -= record.amount.mantissa
     ended = record._replace(status=status, captured_amount=captured, ended_at=state.writer.time)
-    funds.remember(state.reference_row(record.account, record.reference, terms_of_hold(record), ended))
+    state.references.remember(state.reference_row(record.account, record.reference, terms_of_hold(record), ended))
     state.writer.changed(HOLD_CHANGED, ended, False)
 
 
 def expire_holds(state: State, time: int) -> None:
-    while (record := state.funds.holds.due(time)) is not None:
+    while (record := state.open_holds.due(time)) is not None:
         _end(state, record, HoldStatus.EXPIRED, None)
 
 
 def _refuse(state: State, command: Capture | Release, refusal: Refusal, record: HoldRecord | None) -> None:
     """Writes a refusal. Its event repeats the command, so the hold as it stands goes into that command."""
-    shown = command._replace(hold=record)
-    raw = encode_command(shown)
-    state.request.read(raw, 0, len(raw), shown)
-    state.refuse(refusal.reason, refusal.detail)
+    shown = encode_command(command._replace(hold=record))
+    state.writer.refused_as(state.refusal, state.request, shown, refusal.reason, refusal.detail)

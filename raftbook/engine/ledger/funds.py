@@ -52,7 +52,7 @@ def _is_in_use(state: State, asset: str) -> bool:
     There is no need to scan the balances: if the asset has no net deposits, credit or debts, they are all zero.
     """
     funds = state.funds
-    if funds.came_in[asset] or funds.credit[asset] or funds.transfer_counts.get(asset) or funds.debts(asset):
+    if funds.came_in[asset] or funds.credit[asset] or state.references.asset_uses.get(asset) or funds.debts(asset):
         return True
     return asset in state.catalog.base_assets or asset in state.catalog.quote_assets
 

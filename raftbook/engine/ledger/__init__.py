@@ -1,0 +1,2 @@
+# Compiled with mypyc.
+"""The rules of assets, payments and holds."""

@@ -1,0 +1,72 @@
+# Compiled with mypyc.
+"""The assets, their totals, and the debts in them. Each account keeps its own balances."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord
+from raftbook.vocabulary.types import MAX_INTEGER, Number
+
+if TYPE_CHECKING:
+    from raftbook.engine.instrument.amounts import Balance
+    from raftbook.engine.state.account import Account
+    from raftbook.engine.state.registry import OrderRegistry
+
+
+@final
+class Funds:
+    """`assets`, `came_in` (deposits minus withdrawals) and `credit` (the sum of all credit limits) are by asset.
+
+    A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
+    indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
+    still include repaid debts.
+    """
+
+    __slots__ = ("_debtors", "_most_owed", "assets", "came_in", "credit")
+
+    def __init__(self) -> None:
+        self.assets: dict[str, AssetRecord] = {}
+        self.came_in: dict[str, int] = {}
+        self.credit: dict[str, int] = {}
+        self._debtors: dict[str, dict[str, Balance]] = {}
+        self._most_owed: dict[str, int] = {}
+
+    def add_asset(self, record: AssetRecord) -> None:
+        self.assets[record.asset] = record
+        self.came_in[record.asset] = self.credit[record.asset] = 0
+
+    def has_room_for(self, asset: str, amount: int) -> bool:
+        """Whether the asset's balances, credit limits and debts still fit 64 bits together after adding `amount`."""
+        room = MAX_INTEGER - self.came_in[asset] - self.credit[asset] - amount
+        return room >= self._most_owed.get(asset, 0) or room >= sum(self.debts(asset).values())
+
+    def note_debt(self, account: str, asset: str, balance: Balance) -> None:
+        """Adds the balance to the index if it has a debt. O(1)."""
+        if balance.debt > 0:
+            self._debtors.setdefault(asset, {})[account] = balance
+            self._most_owed[asset] = self._most_owed.get(asset, 0) + balance.debt
+
+    def debts(self, asset: str) -> dict[str, int]:
+        """The debts in this asset by account, in no fixed order. O(debtors)."""
+        debtors = {name: balance for name, balance in self._debtors.get(asset, {}).items() if balance.free < 0}
+        debts = {name: balance.debt for name, balance in debtors.items()}
+        self._debtors[asset], self._most_owed[asset] = debtors, sum(debts.values())
+        return debts
+
+    def balance(self, account: Account, asset: str) -> Balance:
+        """The account's balance of this asset, created if needed. O(1)."""
+        # Use the asset's own string as the key: a dictionary finds an identical object faster.
+        return account.balance(self.assets[asset].asset)
+
+    def balances(self, registry: OrderRegistry, account: str | None, asset: str | None) -> list[BalanceRecord]:
+        """The non-zero balances, sorted by account and asset. `account` and `asset` filter them, unless None."""
+        found: list[BalanceRecord] = []
+        for name in sorted(registry.accounts) if account is None else [account]:
+            known = registry.accounts.get(name)
+            for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
+                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit or balance.held):
+                    decimals = self.assets[of_asset].decimals
+                    amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
+                    found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
+        return found
