@@ -42,6 +42,7 @@ from tests.engine.exchanges import (
     venue_exchange,
 )
 
+SHARED = "exchange.feature_level = 4; f = exchange.references"
 LEDGER = "exchange.feature_level = 9; f = exchange.references"
 SOURCES = [Path(invariants.__file__).with_name(name) for name in ("invariants.py", "money_invariants.py")]
 
@@ -356,8 +357,7 @@ class TestInvariantCheck:
                 "a transfer is found under its account and reference",
             ),
             (
-                "exchange.feature_level = 4; f = exchange.references;"
-                "f.remember(f.queue[0]._replace(account='x', time=-1))",
+                f"{SHARED}; f.remember(f.queue[0]._replace(account='x', time=-1))",
                 "transfers are in the order of log time",
             ),
             (f"{LEDGER}; f.refusals.add(f.queue[0])", "a refused reference is not in use"),
