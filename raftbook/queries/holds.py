@@ -19,7 +19,7 @@ def open_holds(
 
     With `accounts`, it yields only their holds. With `to_account`, it yields only those that will pay it.
     """
-    holds, payee = state.exchange.funds.holds, to_account or ""
+    holds, payee = state.exchange.open_holds, to_account or ""
     for low, high in [("", _END)] if accounts is None else [(one, one) for one in sorted({*accounts})]:
         for _, account, reference in holds.names.irange((payee, *max((low, ""), first)), (payee, high, _END)):
             yield holds.by_account[account][reference]

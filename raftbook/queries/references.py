@@ -1,12 +1,9 @@
-"""Queries about the references of payments, and about holds."""
+"""Queries about the references of payments."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from raftbook.engine.ledger.references import index_to_search, takes_new
 from raftbook.queries import State
-from raftbook.vocabulary.records import HoldRecord
 
 
 def wanted_index(state: State, now: int) -> int | None:
@@ -32,8 +29,3 @@ def paid_at(state: State, account: str, reference: str) -> int | None:
     own = state.exchange.references.by_account.get(account)
     known = None if own is None else own.get(reference)
     return None if known is None or known.reason is not None else known.time
-
-
-def open_holds_of(state: State) -> Mapping[str, Mapping[str, HoldRecord]]:
-    """The open holds by account and reference. This is not a copy."""
-    return state.exchange.open_holds.by_account
