@@ -13,18 +13,22 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from raftbook.basics.references import stored_reference
     from raftbook.client import RaftbookClient, SyncClient, connect
-    from raftbook.errors import RaftbookError
-    from raftbook.extras.sandbox.memory.exchange import in_memory
+    from raftbook.client.refusals import accepted
+    from raftbook.errors import RaftbookError, RefusedError
+    from raftbook.extras.sandbox.memory.exchange import MemoryExchange, in_memory
     from raftbook.instance.handle import Instance
 
 __version__ = "0.16.0"
 
 __all__ = [
     "Instance",
+    "MemoryExchange",
     "RaftbookClient",
     "RaftbookError",
+    "RefusedError",
     "SyncClient",
     "__version__",
+    "accepted",
     "connect",
     "in_memory",
     "stored_reference",
@@ -32,16 +36,23 @@ __all__ = [
 
 _MODULES = {
     "Instance": "instance.handle",
+    "MemoryExchange": "extras.sandbox.memory.exchange",
     "RaftbookError": "errors",
+    "RefusedError": "errors",
+    "accepted": "client.refusals",
     "in_memory": "extras.sandbox.memory.exchange",
     "stored_reference": "basics.references",
 }
 
 
-def __getattr__(name: str) -> object:
+def _load(name: str) -> object:
     if name == "sandbox":
         return import_module("raftbook.sandbox")
     if name in __all__:
         return getattr(import_module(f"raftbook.{_MODULES.get(name, 'client')}"), name)
     hint = "; use raftbook.connect(url), or raftbook.RaftbookClient(url) with asyncio" if "Client" in name else ""
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}{hint}")
+
+
+if not TYPE_CHECKING:  # A type checker would take this for a promise that every name exists.
+    __getattr__ = _load

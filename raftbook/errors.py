@@ -36,12 +36,13 @@
     ├── NotHeldError            the node no longer holds (or never held) what was asked for
     ├── UnreachableError        a client found no node that answers
     ├── OutcomeUnknownError     a request was sent and its answer lost; resubmit with the same client order ids
+    ├── RefusedError            `raftbook.accepted` was given the report of a refused command
     └── ProblemError            an HTTP error response (RFC 9457)
-        ├── NoNodeError         a proxy or instance reaches no node, so nothing was taken; an UnreachableError too
+        ├── NoNodeError         a proxy, instance or gateway reaches no node, and took nothing; an UnreachableError too
         └── InstanceStoppedError  the answer of an instance that has stopped; it is a VenueFaultError too
 
-A business rejection is not an exception: it is an event with a reason (vocabulary/events.py). A programmer's mistake
-is an assertion, and halts the node.
+A refusal is an event with a reason (vocabulary/events.py), and only `raftbook.accepted` raises for it. A programmer's
+mistake is an assertion, and halts the node.
 """
 
 from __future__ import annotations
@@ -323,6 +324,23 @@ class OutcomeUnknownError(RaftbookError):
         self.reports = tuple(reports)
 
 
+class RefusedError(RaftbookError):
+    """A command was refused. `reason` and `detail` are those of its `report`.
+
+    `is_final` is false if only this try has failed, so that the same call may succeed later. A final refusal does not
+    mean that nothing was paid: `duplicate_reference` can follow a payment.
+    """
+
+    code = "refused"
+
+    def __init__(self, report: Mapping[str, Any], *, is_final: bool) -> None:
+        self.report = report
+        self.reason: str = report["reason"]
+        self.detail: str | None = report.get("detail")
+        self.is_final = is_final
+        super().__init__("; ".join(filter(None, (self.reason, self.detail, report.get("warning")))))
+
+
 class NotReadyError(RaftbookError):
     """The node has not applied the log far enough in the time given."""
 
@@ -369,7 +387,7 @@ class ProblemError(RaftbookError):
 
 
 class NoNodeError(ProblemError, UnreachableError):
-    """A proxy or an instance reaches no node. No command was accepted. `status` and `code` are from its answer."""
+    """A proxy, instance or gateway reaches no node, and took no command. `status` and `code` are from its answer."""
 
     def __init__(self, answer: ProblemError) -> None:
         RaftbookError.__init__(self, answer.detail)

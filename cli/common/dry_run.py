@@ -34,7 +34,8 @@ from raftbook.formats.json import (
     event_to_json,
     order_to_json,
 )
-from raftbook.formats.json.admission import swapped_exits
+from raftbook.formats.json.admission import mistake_in
+from raftbook.formats.json.commands import given_fields
 from raftbook.formats.json.numbers import average_price, number_text, price_text
 from raftbook.serving.service.order_warnings import warning_of_orders
 from raftbook.time_zones import with_offsets
@@ -75,7 +76,7 @@ class DryRun:
 
     def admit(self, command: Command, conditions: Conditions) -> Command:
         """Checks and completes the command as a node does before it logs it. Raises InvalidCommandError."""
-        if (error := swapped_exits(command)) is not None:
+        if (error := mistake_in(command)) is not None:
             raise error
         return with_offsets(admitted(command, conditions, self._exchange, self._now), self._now)
 
@@ -223,7 +224,7 @@ def _of_stop(stop: Mapping[str, Any]) -> str:
 def dry_run_order(fields: Mapping[str, Any], *, access: Access, output: OutputFormat | None) -> None:
     """Prints the estimated result of a new order or list with these `fields`. Exits with 1 if it would be refused."""
     decimals = NodeDecimals(access)
-    fields = {**fields, **decimals.decided(fields)}
+    fields = {**given_fields(fields), **decimals.decided(fields)}
     conditions = KeptConditions()
     op = str(fields["op"])
     read = partial(command_from_fields, op, generate_client_order_id=new_client_order_id, decimals=decimals)

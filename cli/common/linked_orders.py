@@ -40,6 +40,7 @@ class Links(NamedTuple):
 def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
     """The fields of the list, or None without links. Raises WrongUsageError or InvalidCommandError."""
     from raftbook.formats.json import KeptConditions, command_from_fields
+    from raftbook.formats.json.commands import given_fields
 
     given = [name for name, price in links._asdict().items() if price is not None]
     if not given:
@@ -49,11 +50,12 @@ def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
     if "or_stop" in given and order["stop_price"] is None:
         # --if-reached is meant for the stop order that --or-stop adds, so remove it from the first order.
         first["if_reached"] = None
+    orders = [first, *(_linked_order(order, name, getattr(links, name)) for name in given)]
     fields = {
-        **{name: order[name] for name in _OF_THE_LIST},
+        **given_fields({name: order[name] for name in _OF_THE_LIST}),
         "client_list_id": order["client_order_id"],
         "list_type": "oco" if "or_stop" in given else "oto" if len(given) == 1 else "otoco",
-        "orders": [first, *(_linked_order(order, name, getattr(links, name)) for name in given)],
+        "orders": [*map(given_fields, orders)],
     }
     kept = KeptConditions()
     try:

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 from cli.common.diagnosis import why_no_quorum
 from raftbook.errors import ProblemError, RaftbookError
-from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, Command, Deposit, TransferList
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, TransferType
+from raftbook.security.rights import why_all_accounts
+from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, Command
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
 if TYPE_CHECKING:
     from cli.common.access import Access
@@ -37,10 +38,9 @@ def rights_for(command: Command) -> list[Right]:
         return [(Role.TRADE, command.account)]
     if not isinstance(command, OF_MONEY):
         return [(Role.ADMIN, None)]
-    legs = command.legs if isinstance(command, TransferList) else ()
-    if isinstance(command, Deposit) or any(leg.op is TransferType.DEPOSIT for leg in legs):
+    if why_all_accounts(command):
         return [(Role.MONEY, ALL_ACCOUNTS)]
-    return [(Role.MONEY, payer.account) for payer in (command, *legs)]
+    return [(Role.MONEY, payer.account) for payer in (command, *getattr(command, "legs", ()))]
 
 
 async def refusal_of_key(
@@ -61,7 +61,7 @@ async def refusal_of_key(
             await client.keys()  # This read needs an admin key, if keys are required.
         elif account == ALL_ACCOUNTS and key.role is not Role.ADMIN:
             if ALL_ACCOUNTS not in cast("dict[str, Any]", (await client.get("/v1/key")).document)["accounts"]:
-                return "a deposit makes new money, so it needs a key for all accounts"
+                return "deposits and holds need a key for all accounts"
         elif account is not None and key.role is not Role.ADMIN:
             await client.balances(account=account)
     except ProblemError as problem:

@@ -94,6 +94,7 @@ def submit_and_report(
     """
     from cli.common.decimals import NodeDecimals
     from raftbook.formats.json import KeptConditions, command_from_fields
+    from raftbook.formats.json.commands import given_fields
 
     decimals, op = NodeDecimals(access), op_of(kind)
     if kind in (CancelAll, CancelAfter) and fields["account"] is None and decimals.own_account is None:
@@ -104,7 +105,7 @@ def submit_and_report(
         fields = {**fields, "reference": fields["reference"] or new_client_order_id()}
     conditions = KeptConditions()
     command = command_from_fields(
-        op, fields, generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
+        op, given_fields(fields), generate_client_order_id=new_client_order_id, admit=conditions, decimals=decimals
     )
     document = {**conditions.document(command), **decimals.missing_account(op, fields)}
     is_summary = output is None and wants_table(output) and kind in (NewOrder, NewList, CancelOrder, ReplaceOrder)

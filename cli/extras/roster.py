@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 import typer
 
 from cli.common import options
-from cli.common.access import Access, talk
+from cli.common.access import Access, own_words_for_gaps, talk
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result, wants_table
 from cli.display.tables import Column, FittingTable, Json
@@ -328,10 +328,11 @@ async def _earlier_deposits(client: RaftbookClient) -> tuple[dict[tuple[str, str
 
     earlier: dict[tuple[str, str], str] = {}
     is_complete = True
-    async for page in client.history("transfers"):
-        paid = (one for one in page if one["op"] == "deposit" and one["reference"].startswith(REFERENCE_PREFIX))
-        earlier |= {(one["account"], one["reference"]): one["amount"] for one in paid}
-        is_complete &= not page.complete_from
+    with own_words_for_gaps():
+        async for page in client.history("transfers"):
+            paid = (one for one in page if one["op"] == "deposit" and one["reference"].startswith(REFERENCE_PREFIX))
+            earlier |= {(one["account"], one["reference"]): one["amount"] for one in paid}
+            is_complete &= not page.complete_from
     return earlier, is_complete
 
 

@@ -155,11 +155,11 @@ async def _until_signal(work: Coroutine[object, object, None]) -> None:
 
 
 def _decimal(text: str | None, field: str) -> Decimal | None:
-    from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, number_text, parse_number
+    from raftbook.formats.json.numbers import number_text, parse_number
 
     if text is None:
         return None
-    number = parse_number(text.encode(), -1) if len(text) <= MAX_NUMBER_CHARACTERS else "the number is too long"
+    number = parse_number(text.encode(), -1)
     if isinstance(number, str):
         raise InvalidCommandError(f"{field}: {number}")
     return Decimal(number_text(number))

@@ -12,8 +12,8 @@ from msgspec import UNSET
 
 from raftbook.client.arguments import (
     CommandLike,
+    DeadlineLike,
     NumberLike,
-    TimeLike,
     account_field,
     given,
     is_lazy,
@@ -22,6 +22,7 @@ from raftbook.client.arguments import (
     number_text,
     order_name,
     quoted,
+    seconds,
     shortened,
     texts,
 )
@@ -147,7 +148,7 @@ class Commands(Connected):
             TypeError: `commands` is not a list of commands.
         """
         documents = await self._connection.filled(self._connection.documents(commands))
-        return await self._connection.submit(documents, float(wait_s)) if documents else []
+        return await self._connection.submit(documents, seconds(wait_s=wait_s)) if documents else []
 
     async def submit_once(
         self, commands: Sequence[CommandLike], *, wait_s: float = 0.0, busy_timeout_s: float | None = None
@@ -167,7 +168,7 @@ class Commands(Connected):
             ProblemError: the node refused the request. None of the commands will run.
         """
         documents = await self._connection.filled(self._connection.documents(commands))
-        return await self._connection.submit(documents, float(wait_s), Mode.ONCE, busy_timeout_s)
+        return await self._connection.submit(documents, seconds(wait_s=wait_s), Mode.ONCE, busy_timeout_s)
 
     async def collect(self, origin: str, first_sequence: int, count: int, *, wait_s: float = 0.0) -> list[Report]:
         """Returns the reports of `count` consecutive submissions. Waits up to `wait_s` for pending ones.
@@ -176,6 +177,7 @@ class Commands(Connected):
         once it has executed the commands.
         """
         path = f"/v1/submissions/{quoted(origin=origin)}/{number_text(first_sequence)}"
+        wait_s = seconds(wait_s=wait_s)
         answer = await self._connection.get(
             path, {"count": str(plain(count)), "wait_s": f"{wait_s:.3f}"}, wait_s=wait_s
         )
@@ -293,7 +295,7 @@ class Commands(Connected):
         holidays: Sequence[str | date] | None = None,
         phases: Sequence[Mapping[str, object]] | None = None,
         volatility_auction_s: int | None = None,
-        end_time: TimeLike | None = None,
+        end_time: DeadlineLike | None = None,
     ) -> Report:
         """Replaces the whole schedule of an instrument. With the symbol alone, it removes the schedule.
 
@@ -327,7 +329,7 @@ class Commands(Connected):
         self_trades: str | None = None,
         max_position: NumberLike | None = None,
         rules: str | None = None,
-        end_time: TimeLike | None = None,
+        end_time: DeadlineLike | None = None,
     ) -> Report:
         """Adds a contract from 0 to 1 for each answer, all or none. Its symbol is QUESTION-ANSWER.
 
@@ -497,7 +499,7 @@ class Commands(Connected):
         *,
         reference: IdLike,
         to_account: AccountLike = UNSET,
-        expire_time: TimeLike | None = None,
+        expire_time: DeadlineLike | None = None,
     ) -> Report:
         """Sets money aside until `capture` or `release`. The same `reference` counts once.
 
@@ -544,7 +546,10 @@ class Commands(Connected):
         return await self.submit({"op": "set_credit", **names, "credit_limit": credit_limit})
 
     async def set_account_status(self, account: IdLike, status: str) -> Report:
-        """Blocks an account ("blocked"), or unblocks it ("active"). A block cancels its orders, and no money leaves."""
+        """Blocks an account ("blocked"), or unblocks it ("active"). A block cancels its orders.
+
+        Money then leaves the account only by a correction, or by a capture of a hold that is open already.
+        """
         return await self.submit({"op": "set_account_status", **texts(account=account, status=status)})
 
     async def set_account_limits(

@@ -75,8 +75,9 @@ class Following(Connected):
     ) -> AsyncGenerator[dict[str, Any]]:
         """Yields each stretch of the history after `cursor`, or from its start, and waits while nothing is new.
 
-        A stretch is an answer of GET /v1/history/rows, with `trades`, `fills`, `orders`, `transfers`, `settlements` and
-        `ledger`. They may all be empty. Store its `cursor` in one transaction with its rows, and continue from there.
+        A stretch is an answer of GET /v1/history/rows, with `trades`, `fills`, `orders`, `transfers`, `holds`,
+        `settlements` and `ledger`. They may all be empty. The `balance` of a ledger line is always None here. Store its
+        `cursor` in one transaction with its rows, and continue from there.
 
         The loop needs a node for its first answer, and then goes on at any node, without a time limit. With
         `until_caught_up`, it ends once it has all that was executed before it began, and an outage raises.

@@ -69,15 +69,37 @@ async def rows(
         return await anext(found)
 
 
-async def history_rows(ask: Ask, read: ReadOptions, limit: Limit, cursor: str | None) -> Table[Any]:
-    found = await rows(ask, read, limit, cursor)
-    return _warn_of_gap(found) if limit in (None, "all") else found
+async def history_rows(
+    ask: Ask, read: ReadOptions, limit: Limit, cursor: str | None, size: int | None = None
+) -> Table[Any]:
+    """Like `rows`, but warns if they reach a part of the history that is missing."""
+    found = await rows(ask, read, limit, cursor, size)
+    return _warn_of_gap(found) if _reaches_start(ask, found, cursor) else found
+
+
+def _reaches_start(ask: Ask, page: Table[Any], cursor: str | None) -> bool:
+    """Whether a page may lack rows that the history has lost."""
+    if not page.is_cut or not page:
+        return True
+    if ask.keywords.get("sort") == "oldest" or ask.keywords.get("order_id") is not None:
+        return cursor is None
+    return "log_index" in page[-1] and page[-1]["log_index"] < (page.complete_from or 0)
+
+
+async def history_pages(ask: Ask) -> AsyncGenerator[Table[Any]]:
+    """Yields all pages of a list of the history. It warns once if a part is missing."""
+    has_warned = False
+    async for page in pages(ask, {}):
+        yield page if has_warned else _warn_of_gap(page)
+        has_warned |= bool(page.complete_from)
 
 
 async def trades(ask: Ask, read: ReadOptions, limit: Limit, first_id: str | None) -> Table[Trade]:
     if limit != "all":
         ask_page = partial(ask, read, from_trade_id=first_id)
-        return await _page(ask_page, documents_of, limit, DEFAULT_TRADES, TRADES_PER_PAGE, keeps_last=first_id is None)
+        page = await _page(ask_page, documents_of, limit, DEFAULT_TRADES, TRADES_PER_PAGE, keeps_last=first_id is None)
+        starts_at_gap = bool(page) and first_id is not None and page[0]["trade_id"] > int(first_id)
+        return _warn_of_gap(page) if starts_at_gap or not page.is_cut else page
     found, end_index = [], 0
     while True:
         answer = await ask(read, limit=str(TRADES_PER_PAGE), from_trade_id=first_id or "1")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Collection, Mapping
-from datetime import date
+from datetime import date, timedelta
 from math import isfinite
 from typing import Any, Final
 
@@ -55,6 +55,9 @@ def _plain_field(name: str, given: object) -> object:
             return parse_time(value.isoformat() if isinstance(value, date) else str(value))
         except ValueError as error:
             raise InvalidCommandError(f"{name}: {error}", name) from error
+    if isinstance(value, timedelta) or _is_of("numpy", "timedelta64", value):
+        advice = "give its total_seconds()" if name.endswith("_s") else "give a time: datetime.now(UTC) + duration"
+        raise InvalidCommandError(f"{name}: a timedelta is a duration; {advice}", name)
     # Refuse NaN, infinity and NA. JSON would have null in their place, which means that the field is not given.
     if (isinstance(value, float) and not isfinite(value)) or type(value).__name__ == "NAType":
         raise InvalidCommandError(f"{name}: {value} is not a number; give a number, or leave the field out", name)

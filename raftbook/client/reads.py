@@ -142,7 +142,7 @@ class Reads(Connected):
         when they ended. It answers for "closed", newest first, and for one of its three statuses with a `sort`.
         """
         ask = self._ask("/v1/orders", account, symbol=symbol, side=side, status=status, sort=sort)
-        return table_of("Order", await paging.rows(ask, read, limit, cursor, ORDERS_PER_PAGE))
+        return table_of("Order", await paging.history_rows(ask, read, limit, cursor, ORDERS_PER_PAGE))
 
     @overload
     async def book(
@@ -357,15 +357,15 @@ class Reads(Connected):
     ) -> AsyncIterator[Table[Any]]:
         """Yields pages of the whole history, oldest first. The `orders` and `holds` are those that have ended.
 
-        `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. The `complete_from` of a page says if
-        something may be missing.
+        `asset` is only for a ledger. `from_time` and `to_time` are as in `fills`. If something may be missing, it
+        warns, and the pages have a `complete_from`.
         """
         name = None if what == "trades" and account is UNSET else self._connection.account(account)
         names = given(account=name, symbol=symbol, asset=asset, status="closed" if what == "orders" else None)
         period = times(from_time=from_time, to_time=to_time)
         path = "/v1/ended-holds" if what == "holds" else f"/v1/{what}"
         ask = partial(self._connection.read, path, **names, **period, sort="oldest")
-        async for page in paging.pages(ask, {}):
+        async for page in paging.history_pages(ask):
             yield table_of(_ROW_TYPES.get(what, "Event"), page)
 
     async def instruments(

@@ -25,7 +25,7 @@ _ONLY_IN_LISTS: Final = {"Order": ("accepted_at", "ended_at"), "Trade": ("event"
 
 
 class IncompleteWarning(UserWarning):
-    """A warning that rows are missing, or may be, although the caller has set no limit."""
+    """A warning that rows are missing, or may be, for another reason than the caller's limit."""
 
 
 class Table[T](list[T]):

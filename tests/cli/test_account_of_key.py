@@ -98,7 +98,7 @@ def test_a_piped_order_gets_the_account_of_the_key_even_after_an_outage(run, mon
 
     monkeypatch.setattr(RaftbookClient, "get", failing)
     source, sink = os.pipe()
-    os.write(sink, b'{"op":"new","symbol":"ACME","account":null,"side":"buy","quantity":"1","price":"50"}\n')
+    os.write(sink, b'{"op":"new","symbol":"ACME","side":"buy","quantity":"1","price":"50"}\n')
     os.close(sink)
     with os.fdopen(source):
         assert run(f"submit --file /dev/fd/{source}")[0]["order"]["account"] == "alice"

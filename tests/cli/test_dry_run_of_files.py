@@ -99,12 +99,10 @@ def test_a_dry_run_knows_open_holds_and_the_balances_of_legs(both):
         assert [*map(outcomes, both(url, ends))] == [["quantity_too_large", "accepted"]] * 2
 
 
-@pytest.mark.parametrize(
-    ("accounts", "expected"), [("*", ["accepted"] * 3), ("ann", ["accepted", "forbidden", "forbidden"])]
-)
+@pytest.mark.parametrize(("accounts", "expected"), [("*", ["accepted"] * 4), ("ann", ["accepted", *3 * ["forbidden"]])])
 def test_a_dry_run_lets_a_money_key_do_what_a_node_lets_it(both, accounts, expected):
     key = key_of(Role.MONEY, "money001")
-    text = lines(payment("hold", "ann", "deal", **FIVE), payment("deposit", "ann", "more", **FIVE), FROM_EVE)
+    text = lines(*(payment(op, "ann", op, asset="USD", amount="1") for op in ("withdraw", "hold", "deposit")), FROM_EVE)
     with served_node(creation_of(key, accounts), *FUNDED, admin=ADMIN) as url:
         assert [*map(outcomes, both(url, text, key=key))] == [expected] * 2
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import io
+import os
+import subprocess
 import sys
 
 import pytest
 from typer.testing import CliRunner
 
 from cli.display.output import print_json
-from cli.display.spreadsheet import STANDARD_OUTPUT, Format, exporter_for, print_rows
+from cli.display.spreadsheet import STANDARD_OUTPUT, Format, exporter_for
 from cli.main import app
 from tests.cli.served_node import served_node
 
@@ -34,14 +36,19 @@ def test_an_argument_that_the_locale_cannot_decode_is_a_usage_error():
     assert (result.exit_code, "this locale cannot read" in result.stderr) == (2, True)
 
 
+@pytest.mark.system
 @pytest.mark.parametrize(
     ("charset", "name", "mark"),
-    [("cp1252", "Łukasz 王", "\ufeff"), ("cp1252", "Ann", ""), ("ascii", "José", ""), ("utf-8", "José", "")],
+    [("CP1252", "Łukasz 王", "\ufeff"), ("CP1252", "Ann", ""), ("ISO-8859-1", "José", ""), ("UTF-8", "José", "")],
 )
-def test_redirected_csv_is_utf8_and_has_a_bom_only_if_excel_needs_it(monkeypatch, charset, name, mark):
-    monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), charset, write_through=True))
-    print_rows(["name"], [{"name": name}])
-    assert sys.stdout.buffer.getvalue().decode() == f"{mark}name\n{name}\n"
+def test_redirected_csv_is_utf8_and_has_a_bom_only_if_excel_needs_it(tmp_path, charset, name, mark):
+    # localedef exits with 1 for its warnings about the bare POSIX locale.
+    subprocess.run(["localedef", "-i", "POSIX", "-f", charset, tmp_path / "xx"], capture_output=True, check=False)
+    assert (tmp_path / "xx").exists(), "localedef needs Debian's package `locales`"
+    program = f"from cli.display.spreadsheet import print_rows; print_rows(['name'], [{{'name': {name!a}}}])"
+    environment = {**os.environ, "LOCPATH": str(tmp_path), "LC_ALL": "xx"}
+    written = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, check=True).stdout
+    assert written.decode() == f"{mark}name\n{name}\n"
 
 
 @pytest.mark.parametrize("file_format", [Format.CSV, Format.JSONL])

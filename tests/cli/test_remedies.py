@@ -107,10 +107,10 @@ def test_an_unknown_asset_or_a_blocked_account_gets_a_hint():
             result = CliRunner().invoke(app, [*shlex.split(typed), "--url", url])
             return result.exit_code, result.stderr.strip().rpartition("\n")[2]
 
-        near = (1, "raftbook: there is no asset usd; did you mean USD?")
+        near = (1, "raftbook: warning: there is no asset usd; did you mean USD?")
         assert last_line("deposit 5 usd --account alice") == near
         assert last_line("account credit alice usd 5") == near
-        assert last_line("balances --asset usd") == near
+        assert last_line("balances --asset usd") == (1, near[1].replace("warning: ", ""))
         assert last_line("account block alice") == (0, "")
         code, remedy = last_line("submit --symbol SPOT --side buy --quantity 1 --price 1 --account alice")
         assert (code, "`raftbook account unblock alice`" in remedy) == (1, True)

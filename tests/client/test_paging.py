@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 import raftbook
 from cli.main import app
-from raftbook.client import IncompleteWarning, paging, reads
+from raftbook.client import Answer, IncompleteWarning, paging, reads
 from raftbook.errors import ProblemError
 from raftbook.serving.api.http.market import MAX_BOOK_DEPTH, MAX_BOOK_ORDERS
 from tests.client.commands import new
@@ -90,6 +90,25 @@ async def test_reading_all_rows_warns_if_the_history_has_a_gap(client):
 
     with pytest.warns(IncompleteWarning, match="before log index 7"):
         assert (await paging.trades(ask, {}, "all", None)).complete_from == 7
+
+
+@pytest.mark.parametrize(
+    ("filters", "last_index", "is_cut", "warns"),
+    [
+        ({}, None, False, True),
+        ({}, 9, False, True),
+        ({}, 9, True, False),
+        ({}, 5, True, True),
+        ({"sort": "oldest"}, 9, True, True),
+    ],
+)
+async def test_a_page_warns_if_it_reaches_a_missing_part(recwarn, filters, last_index, is_cut, warns):
+    async def ask(_read, **_):
+        headers = {"Raftbook-Complete-From": "7", **({"Raftbook-Next-Cursor": "5-0"} if is_cut else {})}
+        return Answer("", [{"log_index": last_index}] if last_index else [], headers)
+
+    await paging.history_rows(partial(ask, **filters), {}, 1, None)
+    assert [one.category for one in recwarn] == [IncompleteWarning] * warns
 
 
 @pytest.mark.parametrize("limit", [None, "all"])

@@ -36,7 +36,7 @@ def later(pd):
         ({}, "market"),
         ({"price": None, "order_type": "market"}, "market"),
         ({"price": None, "spend": 5}, "market"),
-        ({"price": None, "stop_price": 5}, "stop"),
+        ({"price": None, "stop_price": 5, "order_type": "stop"}, "stop"),
         ({"price": 5, "stop_price": None}, "limit"),
         ({"spend": 5}, "market"),
         ({"price": 0}, "limit"),
@@ -55,7 +55,7 @@ def test_the_prices_of_an_order_decide_its_type(fields, order_type):
 def test_a_price_of_none_raises_instead_of_sending_a_market_order(name):
     with in_memory("single") as exchange:
         exchange.sell("ACME", 1, price=9999, account="bob")
-        with pytest.raises(TypeError, match=f'^{name}: got None, so nothing was sent; .* order_type="market"'):
+        with pytest.raises(TypeError, match=f'^{name}: got None, so nothing was sent; .* order_type, such as "market"'):
             exchange.buy("ACME", 1, account="amy", **{name: None})
         assert not exchange.fills()
         assert exchange.buy("ACME", 1, account="amy")["order"]["status"] == "filled"

@@ -11,7 +11,7 @@ import schemathesis
 from schemathesis.openapi.checks import RejectedPositiveData
 
 from raftbook.formats.json.fields import expected_of
-from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.formats.json.numbers import parse_number
 from raftbook.formats.json.typed.spellings import value_of
 from raftbook.vocabulary.fields import ANY_NUMBER
 from raftbook.vocabulary.stamps import MAX_NUMBER, MAX_SENDER, STAMP_PATTERN, Stamp
@@ -123,10 +123,12 @@ def is_only_for_contracts(value: Any) -> bool:
 def has_too_many_digits(value: Any) -> bool:
     """Whether it fits the schema of a decimal number, and is refused for its digits alone."""
     text = json.dumps(value).encode()
-    if len(text) > MAX_NUMBER_CHARACTERS:
-        return False
     problem = str(parse_number(text, ANY_NUMBER))
-    return " has more " in problem or (isinstance(value, str) and " is too large " in problem)
+    return (
+        " has more " in problem
+        or problem.startswith("a value of ")
+        or (isinstance(value, str) and " is too large " in problem)
+    )
 
 
 @schemathesis.check

@@ -15,9 +15,10 @@ from cli.common.confirmation import Yes, ask_first, will_ask
 from cli.common.diagnosis import warn_of_account
 from cli.common.submission import op_of, submit_and_report, with_plain_numbers
 from cli.display.adjustments import ADJUSTMENTS, dry_run_view, questions_view
-from cli.display.errors import ExitCode, WrongUsageError, tell
+from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import OutputFormat, print_result
 from cli.display.tables import FittingTable, Json
+from raftbook.errors import without_advice
 from raftbook.vocabulary.commands import (
     AddQuestion,
     Command,
@@ -139,8 +140,12 @@ def _carry_out(
             talk(access, lambda client: warn_of_account(client, fields.get("from_account")))
         if "to_account" in fields:
             talk(access, lambda client: warn_of_account(client, fields["to_account"]))
+        if tried["shortfalls"] and not dry_run:
+            tell_warning(tried)
         if tried["outcome"] == "refused":
             detail = tried["detail"].replace("set allow_debt", "add --allow-debt")
+            if "open holds of " in tried.get("warning", ""):  # A debt is no remedy then.
+                detail = without_advice(detail)
             tell(f"it would be refused with {tried['reason']}: {detail}")
             raise typer.Exit(ExitCode.FAILED)
         if dry_run:

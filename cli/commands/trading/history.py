@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from cli.common import options
-from cli.common.access import Access, read_table, talk
+from cli.common.access import Access, own_words_for_gaps, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.common.submission import submits
 from cli.display.errors import WrongUsageError, tell, tell_gap
@@ -237,6 +237,7 @@ def export(
     with (
         exporter_for(file, chosen, what, may_replace=lambda: not is_unknown_account) as write,
         progress_bar(f"exporting {what}", None) as advance,
+        own_words_for_gaps(),
     ):
 
         async def write_all(client: Any) -> tuple[int, int]:

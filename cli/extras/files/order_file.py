@@ -30,7 +30,7 @@ from raftbook.extras.files.orders.lines import Line, with_decided_numbers
 from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import CHUNK_BYTES, command_of, read_batches
 from raftbook.formats.json import Json, KeptConditions
-from raftbook.formats.json.typed.iso_times import mistaken_unit
+from raftbook.formats.json.admission import mistaken_time
 from raftbook.formats.json.typed.spellings import respelled
 
 if TYPE_CHECKING:
@@ -117,9 +117,8 @@ def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
         return _UNNAMED
 
     command = command_of(line, name, KeptConditions(), decimals)
-    for order in getattr(command, "orders", (command,)):
-        if mistake := mistaken_unit(getattr(order, "expire_time", None) or 0):
-            raise InvalidCommandError(f"expire_time: {mistake}", "expire_time")
+    if (mistake := mistaken_time(command)) is not None:
+        raise mistake
     document = _document_of(line.text or b"")
     if not is_unnamed:
         return FileCommand(line.number, document, None, line.has_empty_account)

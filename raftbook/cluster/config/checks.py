@@ -25,6 +25,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.questions import symbols_added
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
+from raftbook.formats.json.asset_units import choices_of_steps
 from raftbook.queries.fixed_settings import FIXED, FIXED_DECIMALS, cannot_change
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, AddQuestion, Command, Entry, Run, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
@@ -223,7 +224,8 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
     # Run the commands at the latest possible time. A command whose deadline (`not_after`) could pass before the cluster
     # starts is then refused here.
     entry = Entry(MAX_INTEGER, (Run("configuration", 1, commands),))
-    executions = Exchange(feature_level=NEWEST_LEVEL).apply(1, entry)
+    exchange = Exchange(feature_level=NEWEST_LEVEL)
+    executions = exchange.apply(1, entry)
     assets: set[str] = set()
     for execution, (command, table) in zip(executions, founding, strict=True):
         if isinstance(command, AddAsset):
@@ -233,6 +235,8 @@ def check_founding(founding: Sequence[tuple[Command, Table]]) -> None:
         refusal = execution.events[-1]
         if isinstance(refusal, Rejection):
             why = refusal.detail or refusal.reason.value.replace("_", " ")
+            if isinstance(command, AddInstrument) and (choices := choices_of_steps(command, exchange.assets)):
+                why = f"{why}: {choices}"
             raise ConfigError(f"{table.file}: {table.header} {why}; correct it there")
 
 

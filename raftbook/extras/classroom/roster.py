@@ -71,7 +71,7 @@ from raftbook.extras.files.orders.rows import (
 from raftbook.extras.files.orders.unpacking import Unpacker, may_be_workbook, whole
 from raftbook.extras.files.texts import encoding_of
 from raftbook.formats.json import decimal_text
-from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.formats.json.numbers import parse_number
 from raftbook.formats.json.typed.typed_numbers import (
     CURRENCY_SIGNS,
     doubt_about,
@@ -267,7 +267,7 @@ def _units(text: str, asset: str, decimals: int, mark: str, *, may_group: bool) 
     plain = read_number(text, mark=mark, decimals=decimals if may_group else None)
     if not mark and ("." in text or "," in plain) and (doubt := doubt_about(text)):
         raise InvalidCommandError(doubt)
-    number = parse_number(plain.encode(), 0) if is_number(text) and len(plain) <= MAX_NUMBER_CHARACTERS else ""
+    number = parse_number(plain.encode(), 0) if is_number(text) else ""
     if isinstance(number, str):
         raise InvalidCommandError(f"{text[:40]!r} is not an amount of {asset}; expected a number such as 1000, or 0")
     units = number.to_units(decimals)

@@ -1,12 +1,14 @@
-"""Warns an operator if the decimals of an asset limit its totals, or round fees to zero."""
+"""Warns an operator if the decimals of an asset limit its totals, round fees to zero, or do not fit a market."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final
 
-from raftbook.formats.json.numbers import decimal_text
+from raftbook.formats.json.numbers import decimal_text, number_text
+from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.records import AssetRecord, Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, FeeAsset
+from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, FeeAsset, Number
 
 SMALL_TOTAL: Final = 1_000_000
 """The operator is warned if an asset has so many decimals that all accounts together must hold less than this."""
@@ -26,6 +28,26 @@ def warning_of_asset(asset: str, decimals: int) -> str | None:
         f"with {decimals} decimals, all accounts together can have only {largest_total(decimals)} {asset}; "
         f"{_MOST_ROOMY_DECIMALS} decimals allow {largest_total(_MOST_ROOMY_DECIMALS)}. Until the asset is in use, you "
         "can add it again with fewer decimals"
+    )
+
+
+def choices_of_steps(command: AddInstrument, assets: Mapping[str, AssetRecord]) -> str | None:
+    """Says how to mend an instrument whose smallest trade moves less than the last decimal of an asset."""
+    base, quote = assets.get(command.base_asset or ""), assets.get(command.quote_asset or "")
+    tick, lot = command.tick_size.in_lowest_terms(), command.lot_size.in_lowest_terms()
+    if base is not None and lot.decimals > base.decimals:
+        step = decimal_text(1, base.decimals)
+        return f"the lot_size is {number_text(lot)}, but {base.asset} counts in steps of {step}; use a multiple of that"
+    value = Number(tick.mantissa * lot.mantissa, tick.decimals + lot.decimals).in_lowest_terms()
+    if quote is None or value.decimals <= quote.decimals:
+        return None
+    factor = 10 ** (value.decimals - quote.decimals)
+    larger_tick, larger_lot = (number_text(Number(factor * one[0], one[1]).in_lowest_terms()) for one in (tick, lot))
+    return (
+        f"tick_size {number_text(tick)} times lot_size {number_text(lot)} is {number_text(value)} {quote.asset}, but "
+        f"{quote.asset} counts in steps of {decimal_text(1, quote.decimals)}, and trades are never rounded; use "
+        f"lot_size {larger_lot}, or tick_size {larger_tick}, or give {quote.asset} {value.decimals} decimals before it "
+        "is in use"
     )
 
 

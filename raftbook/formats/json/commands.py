@@ -30,7 +30,8 @@ from raftbook.formats.json.fields import expected_of, invalid
 from raftbook.formats.json.form_reader import command_from_values, of_list_order
 from raftbook.formats.json.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Form, fields_in_json
 from raftbook.formats.json.numbers import shown
-from raftbook.formats.json.typed.spellings import respelled
+from raftbook.formats.json.typed.iso_times import parse_time
+from raftbook.formats.json.typed.spellings import TIMES, respelled
 from raftbook.vocabulary.commands import COMMANDS, AddInstrument, Command
 from raftbook.vocabulary.records import Leg
 
@@ -102,8 +103,19 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
     except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
     own = respelled(fields, may_add_op=op is None)
+    _check_times(own)
     own.update(decided_fields(own, decimals or Decimals()))
     return None if own == fields else _encoder.encode(own)
+
+
+def _check_times(fields: Mapping[str, Source]) -> None:
+    """Says why a time is still text. `respelled` has converted all that it could read."""
+    for name in TIMES:
+        if isinstance(text := value_of_field(fields.get(name)), str):
+            try:
+                parse_time(text[:64])
+            except ValueError as error:
+                raise InvalidCommandError(f"{name}: {error}", name) from None
 
 
 def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> Source:
@@ -114,6 +126,7 @@ def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> 
     own = [respelled(order, may_add_op=False) for order in given]
     for place, order in enumerate(own):
         try:
+            _check_times(order)
             order.update(_decided_numbers({"symbol": symbol, **order}, decimals))
         except InvalidCommandError as error:
             raise of_list_order(place, error) from error
@@ -183,6 +196,11 @@ def command_from_fields(
     return command_from_json(
         json_from_fields(fields), op, generate_client_order_id=generate_client_order_id, admit=admit, decimals=decimals
     )
+
+
+def given_fields(fields: Mapping[str, object]) -> dict[str, object]:
+    """Drops the fields that are None, for a caller to whom None means that an option was not given."""
+    return {name: value for name, value in fields.items() if value is not None}
 
 
 def json_from_fields(fields: Mapping[Any, object]) -> bytes:

@@ -29,6 +29,8 @@ _MOST_KNOWN: Final = 10_000
 def invalid(field: str, problem: str, expectation: str, nearest: Iterable[str] = ()) -> InvalidCommandError:
     """The error that names the field, the problem and what is expected there."""
     hint = "".join(f"; did you mean {name}?" for name in nearest)
+    if problem == "got null":
+        hint = "; only a field that is left out gets a default"
     return InvalidCommandError(f"{field}: {problem}; expected {expectation}{hint}", field)
 
 
@@ -67,6 +69,8 @@ class FieldReader:
             value = b"" + value  # `bytes(value)` takes three times as long for raw JSON.
         known = self._known.get(value)
         if known is None:
+            if len(value) > MAX_NUMBER_CHARACTERS:
+                return self._checked(value)
             if len(self._known) >= _MOST_KNOWN:
                 self._known.clear()
             known = self._known[value] = self._checked(value)
@@ -101,13 +105,13 @@ class FieldReader:
         return value
 
     def _read_amount(self, text: bytes, lowest: int) -> Number | None:
-        if len(text) > MAX_NUMBER_CHARACTERS:
-            raise self._invalid(f"a value of {len(text)} characters")
         parsed = parse_number(text, lowest)
         if isinstance(parsed, str):
-            if self._may_be_null and text == b"null":
-                return None
-            raise self._invalid(parsed)
+            if text != b"null":
+                raise self._invalid(parsed)
+            if not self._may_be_null:
+                raise self._invalid("got null")
+            return None
         return parsed
 
     def _read_accounts(self, values: list[str]) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from mypy_extensions import i64
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
-from raftbook.formats.json.forms import FORMS, HAVE_DEFAULTS, SYMBOL, Admit, Conditions, Form, fields_in_json
+from raftbook.formats.json.forms import FORMS, SYMBOL, Admit, Conditions, Form, fields_in_json, may_be_null
 from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, ONLY_TRANSFERS_PAY, encode_command
 from raftbook.vocabulary.commands import (
     COMMANDS,
@@ -69,7 +69,7 @@ class _FormReader:
             FieldReader(
                 field.name,
                 _with_any_price(field.kind) if any_price else field.kind,
-                may_be_null=field.is_optional or (command, field.name) in HAVE_DEFAULTS,
+                may_be_null=may_be_null(command, field),
             )
             for field in declared
         ]
@@ -87,6 +87,7 @@ _ACCOUNT: Final = 1
 _CLIENT_ORDER_ID: Final = 2
 _ORDER_TYPE: Final = 4
 _TIME_IN_FORCE: Final = 5
+_PRICE: Final = 6
 _QUANTITY: Final = 7
 _POST_ONLY: Final = 8
 _EXPIRE_TIME: Final = 12
@@ -127,7 +128,7 @@ def command_from_values(
             values[index - reader.first] = field.read(value)
         index += 1
     if reader.is_order:
-        _complete_order(values, generate_client_order_id)
+        _complete_order(values, given[reader.first + _PRICE], generate_client_order_id)
     elif reader.names_order:
         _complete_change(values)
     elif reader.command is NewList:
@@ -147,7 +148,7 @@ def command_from_values(
     return _admitted(made, Conditions(valid_for_s, symbol), admit)
 
 
-def _complete_order(values: list[Any], generate_client_order_id: Callable[[], str] | None) -> None:
+def _complete_order(values: list[Any], given_price: object, generate_client_order_id: Callable[[], str] | None) -> None:
     """Fills in the defaults of a new order. `values` are in the order of the fields of NewOrder.
 
     An order for an amount of money defaults to a market order. The time in force defaults to `gtd` if there is an
@@ -168,6 +169,8 @@ def _complete_order(values: list[Any], generate_client_order_id: Callable[[], st
     elif values[_QUANTITY] is None:
         raise invalid("quantity", "missing", expected_of("quantity") or "")
     if values[_ORDER_TYPE] is None:
+        if values[_PRICE] is None and given_price is not _UNSET and not has_amount:
+            raise InvalidCommandError("price: got null; give a price, or name an order_type that needs none", "price")
         values[_ORDER_TYPE] = _MARKET if has_amount else _LIMIT
     if values[_TIME_IN_FORCE] is None:
         expires = values[_EXPIRE_TIME] is not None
@@ -207,7 +210,7 @@ def _order_of_list(reader: _FormReader, item: object, defaults: dict[str, Any], 
         values.append(defaults.get(name) if given is None or given is _UNSET else field.read(given))
     if is_exit and values[_QUANTITY] is None and values[_SPEND] is None and values[_PROCEEDS] is None:
         values[_QUANTITY] = NO_QUANTITY
-    _complete_order(values, None)
+    _complete_order(values, getattr(item, "price", _UNSET), None)
     return NewOrder(*values)
 
 
@@ -262,7 +265,7 @@ def _legs(items: list[object], account: str) -> tuple[Leg, ...]:
     for place, item in enumerate(items):
         try:
             given = [(field, getattr(item, name)) for name, field in _LEG_FIELDS.items()]
-            values: list[Any] = [None if value is None else field.read(value) for field, value in given]
+            values: list[Any] = [None if value in (None, _UNSET) else field.read(value) for field, value in given]
             leg = Leg(values[0], values[1] or account, values[2], values[3], values[4])
             if (leg.op is TransferType.TRANSFER) is (leg.to_account is None):
                 raise InvalidCommandError(f"to_account: {ONLY_TRANSFERS_PAY}", "to_account")  # noqa: TRY301

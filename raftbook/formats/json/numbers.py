@@ -33,8 +33,8 @@ def shown(text: str) -> str:
 def parse_number(text: bytes, lowest: int) -> Number | str:
     """Parses a JSON number or string exactly. Returns an error message if it is invalid.
 
-    `lowest` is 1 for positive numbers only, 0 to allow zero, and negative to allow any sign. `text` must not be longer
-    than MAX_NUMBER_CHARACTERS.
+    `lowest` is 1 for positive numbers only, 0 to allow zero, and negative to allow any sign. The number keeps its
+    trailing zeros, unless it fits only without them.
     """
     match = _NUMBER_PATTERN.fullmatch(text)
     if match is None:
@@ -42,6 +42,10 @@ def parse_number(text: bytes, lowest: int) -> Number | str:
         written = text.decode(errors="replace").strip('"')
         return doubt_about(written) or f"{shown(written)} is not a decimal number"
     _, sign, whole, fraction, exponent = match.groups()
+    if len(text) > MAX_NUMBER_CHARACTERS:
+        fraction = (fraction or b"").rstrip(b"0")
+        if len(whole) + len(fraction) > MAX_NUMBER_CHARACTERS:
+            return f"a value of {len(text)} characters"
     decimals = len(fraction) if fraction else 0
     mantissa = int(whole + fraction) if fraction else int(whole)
     if exponent:
@@ -49,6 +53,8 @@ def parse_number(text: bytes, lowest: int) -> Number | str:
     if decimals < 0:
         mantissa *= 10**-decimals
         decimals = 0
+    if decimals > MAX_DECIMALS or mantissa > MAX_INTEGER:
+        mantissa, decimals = Number(mantissa, decimals).in_lowest_terms()
     if lowest >= 0 and (sign or mantissa < lowest):
         return f"{text.decode()} is {'below' if lowest == 0 else 'not above'} zero"
     if decimals > MAX_DECIMALS:

@@ -9,11 +9,20 @@ from typing import Any, Final
 
 from raftbook.errors import ProblemError
 from raftbook.security.rate_limits import RecentRequests, RequestLimit
-from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, AddNode, Deposit, NewList, TransferList
+from raftbook.security.rights import why_all_accounts
+from raftbook.serving.service.payees import NewPayees
+from raftbook.vocabulary.commands import (
+    OF_MONEY,
+    OF_TRADERS,
+    AddNode,
+    NewList,
+    Transfer,
+    TransferList,
+)
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
 from raftbook.vocabulary.records import KeyRecord, NodeRecord
 from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Role, TransferType
+from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
 NO_KEY: Final = "this server requires an API key; send `authenticate` first"
 
@@ -30,11 +39,13 @@ class Rules:
         key_requests_per_s: int = 0,
         current: Callable[[KeyRecord], KeyRecord] | None = None,
         clock: Callable[[], float] = time.monotonic,
+        payees: NewPayees | None = None,
     ) -> None:
         self.of_addresses = RequestLimit("address", address_requests_per_s, clock)
         self.of_keys = RequestLimit("key", key_requests_per_s, clock)
         self.recent = RecentRequests(clock)
         self.current = current
+        self.payees = payees
 
 
 class Caller:
@@ -125,7 +136,13 @@ class Caller:
             self.count_more(size - 1)
 
     def count_orders(self, command: object) -> None:
-        """Charges a list one request per order or leg. The command itself must already have been counted once."""
+        """Charges a list one request per order or leg, and a payment its new payees. Only the latter raises.
+
+        The command itself must already have been counted once.
+        """
+        record, payees = self.record, self.rules.payees
+        if isinstance(command, (Transfer, TransferList)) and record and payees and not self.sees_all:
+            payees.take(record, command)
         if isinstance(command, NewList):
             self.count_more(len(command.orders) - 1)
         elif isinstance(command, TransferList):
@@ -210,13 +227,12 @@ class Caller:
         self.check_role(Role.MONEY)
         if self.sees_all:
             return
-        legs = command.legs if isinstance(command, TransferList) else ()
-        if isinstance(command, Deposit) or any(leg.op is TransferType.DEPOSIT for leg in legs):
+        if (why := why_all_accounts(command)) is not None:
             raise _forbidden(
-                "a deposit makes new money, so it needs a key for all accounts; an administrator can create one with "
+                f"{why}, so this needs a key for all accounts; an administrator can create one with "
                 "`raftbook account create NAME --role money --accounts '*'`"
             )
-        for payer in (command, *legs):
+        for payer in (command, *getattr(command, "legs", ())):
             self.check_account(payer.account)
 
     def check_certificate(self, _: NodeRecord, /) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, cast
@@ -22,10 +22,12 @@ from raftbook.errors import (
     StorageFullError,
 )
 from raftbook.formats.json import Admit, Conditions, admitted, command_from_fields
-from raftbook.formats.json.admission import swapped_exits
+from raftbook.formats.json.admission import mistake_in
 from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
+from raftbook.queries.references import is_known
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
 from raftbook.security.hmac_secrets import read_master
+from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.archived_trades import latest_trades
 from raftbook.serving.service.batcher import CommandBatcher, RequestBatcher, check_not_draining
 from raftbook.serving.service.caller import Caller, Rules
@@ -41,7 +43,9 @@ from raftbook.serving.service.feeds.delivery import Delivery, MessageChannel, Su
 from raftbook.serving.service.feeds.empty_updates import HURRY_S
 from raftbook.serving.service.feeds.staleness import StaleNotices
 from raftbook.serving.service.keys import ClusterKeys
+from raftbook.serving.service.money_warnings import other_spelling
 from raftbook.serving.service.node import Service
+from raftbook.serving.service.payees import NewPayees
 from raftbook.serving.service.reads import Reads
 from raftbook.serving.service.reference_search import times_of_reference
 from raftbook.serving.service.report_warnings import FUNDING, MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
@@ -51,6 +55,7 @@ from raftbook.serving.service.trade_terms import Lookups, with_trade_terms
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import (
     OF_NEW_ORDERS,
+    AddAsset,
     CancelAll,
     Command,
     CorrectTrade,
@@ -88,6 +93,11 @@ def _without_new_orders(
     return others, dict(sorted({**errors, **refused}.items()))
 
 
+def _check_spelling(asset: str, assets: Collection[str]) -> None:
+    if (other := other_spelling(asset, assets)) is not None:
+        raise InvalidCommandError(f"asset: {other} exists, and {asset} differs only in case; use {other}", "asset")
+
+
 class NodeExchangeService(ExchangeService):
     proxy_checked_at = float("-inf")
     """The loop time of the last health check by a proxy that can drain a node, such as deploy/haproxy.cfg."""
@@ -96,7 +106,8 @@ class NodeExchangeService(ExchangeService):
         config = node_service.config
         keys = ClusterKeys(node_service) if config.security.require_keys else None
         current = None if keys is None else keys.current
-        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, node_service.clock)
+        payees = NewPayees(node_service.clock, lambda *name: is_known(node_service.state, *name))
+        rules = Rules(config.address_requests_per_s, config.key_requests_per_s, current, node_service.clock, payees)
         super().__init__(config.limits, rules, keys, node_service.jobs)
         self._node_service = node_service
         self.stamping = Stamping(node_service)
@@ -190,10 +201,13 @@ class NodeExchangeService(ExchangeService):
     def completed(self, caller: Caller, command: Command) -> Command:
         """Adds the time zone's offsets to a `SetSchedule`, and returns other commands unchanged.
 
-        Raises InvalidCommandError, also for a list with swapped exits, or a 403 problem.
+        Raises InvalidCommandError, also for a mistake that the engine cannot see, or a 403 problem.
         """
-        if (error := swapped_exits(command)) is not None:
+        if (error := mistake_in(command)) is not None:
             raise error
+        if type(command) is AddAsset:
+            caller.check_command(command)
+            _check_spelling(command.asset, self._node_service.state.exchange.assets)
         if type(command) is not SetSchedule:
             return command
         caller.check_command(command)  # Check the rights first: looking up a time zone takes milliseconds.
@@ -235,7 +249,7 @@ class NodeExchangeService(ExchangeService):
         caller.count_batch(len(elements))
         allowed: list[Command] = []
         errors: dict[int, RaftbookError] = {}
-        lookups = Lookups()
+        lookups, new_assets = Lookups(), set[str]()
         is_newest = self._node_service.state.exchange.feature_level == NEWEST_LEVEL
         for place, element in enumerate(elements):
             if isinstance(element, RaftbookError):
@@ -245,7 +259,11 @@ class NodeExchangeService(ExchangeService):
                 caller.check_command(element)
                 if not is_newest:
                     self._node_service.submissions.check_level(element)
-                if type(element) is CorrectTrade:
+                if type(element) is AddAsset and element.asset not in self._node_service.state.exchange.assets:
+                    _check_spelling(element.asset, new_assets)
+                    allowed.append(self.completed(caller, element))
+                    new_assets.add(element.asset)
+                elif type(element) is CorrectTrade:
                     await self.slices.yield_now()
                     allowed.append(await self.with_trade_terms(caller, element, lookups))
                 else:
@@ -329,7 +347,11 @@ class NodeChannel(CommandChannel):
 
     def warnings(self, executed: Sequence[CommandRequest], /) -> Mapping[CommandRequest, str]:
         warnings = ReportWarnings(self._service.reads, self.caller, [request.command for request in executed])
-        found = warnings.of([cast("Report", request.report) for request in executed])
+        try:
+            found = warnings.of([cast("Report", request.report) for request in executed])
+        except Exception as error:  # noqa: BLE001 (a fault in a hint must neither hold back reports nor halt the node)
+            unexpected(error)
+            return {}
         return {executed[place]: warning for place, warning in found.items()}
 
     def _enter(self, requests: Sequence[CommandRequest]) -> None:

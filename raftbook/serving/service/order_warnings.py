@@ -62,6 +62,20 @@ def warning_of_replace(exchange: Exchange, command: ReplaceOrder, execution: Exe
     )
 
 
+def warning_of_cancel(exchange: Exchange, execution: Execution) -> str | None:
+    """Warns if a cancel has ended the exits of an entry order that had filled a part."""
+    ended = [event.order for event in execution.events if isinstance(event, OrderEvent)]
+    entry = next((order for order in ended if _is_entry(order) and order.filled_quantity), None)
+    if entry is None or not ended[1:]:
+        return None
+    filled = number_text(Number(entry.filled_quantity, exchange.instruments[entry.symbol].quantity_decimals))
+    return (
+        f"{entry.client_order_id} had {'bought' if entry.side == Side.BUY else 'sold'} {filled}, and its exits were "
+        f"canceled with it, so enter new ones; to end such an order and start its exits, replace its quantity with "
+        f"what it has filled, here {filled} (not with legacy_rules, or below feature level {RETRIES_LEVEL})"
+    )
+
+
 def _list_of(exchange: Exchange, order: OrderState | None) -> list[OrderState]:
     """Returns the orders of `order`'s list that the exchange still has. They have consecutive ids."""
     if order is None or order.list_id is None:

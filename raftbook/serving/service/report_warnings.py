@@ -2,7 +2,7 @@
 
 Accounts need no registration, and an operator may intend to block or fund an account before it trades. So such a
 command is executed, and its report gets a `warning`. Warnings are computed from this node's state, and are not part of
-the log. The warnings about orders and lists are in order_warnings.py.
+the log. Those about orders are in order_warnings.py, and those about assets and holds in money_warnings.py.
 """
 
 from __future__ import annotations
@@ -19,7 +19,13 @@ from raftbook.queries import State
 from raftbook.queries.adjustments import warning_of_dividends
 from raftbook.queries.listings import live_symbols, other_spellings
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.order_warnings import warning_of_orders, warning_of_replace
+from raftbook.serving.service.money_warnings import (
+    EXPLAINED,
+    warning_of_block,
+    warning_of_refusal,
+    warning_of_shortfalls,
+)
+from raftbook.serving.service.order_warnings import warning_of_cancel, warning_of_orders, warning_of_replace
 from raftbook.serving.service.reads import Reads
 from raftbook.time_zones import has_other_offsets, warning_of_days
 from raftbook.vocabulary.codes import ADJUSTMENT_MADE, NONE
@@ -48,7 +54,7 @@ from raftbook.vocabulary.event_bytes import kind_at
 from raftbook.vocabulary.events import AdjustmentEvent, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import ALL_ACCOUNTS, Reason, TransferType
+from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, Reason, TransferType
 
 MOST_SUGGESTIONS: Final = 3
 """The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
@@ -57,11 +63,15 @@ _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
 type _Funding = Deposit | SetCredit | Transfer | TransferList | Hold | CorrectPayment | PayDividend
 FUNDING: Final = (Deposit, SetCredit, Transfer, TransferList, Hold, CorrectPayment, PayDividend)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
-CHECKED_AFTERWARDS: Final = frozenset((*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade))
+CHECKED_AFTERWARDS: Final = frozenset(
+    (*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade, CorrectPayment)
+)
 """The commands that may get a warning once they are accepted. Those of FUNDING are checked before they run."""
 _WITH_WARNINGS: Final = CHECKED_AFTERWARDS | {*FUNDING}
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
-REASONS_WITH_WARNINGS: Final = frozenset(reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, Reason.INVALID_ORDER))
+REASONS_WITH_WARNINGS: Final = frozenset(
+    reason.encode() for reason in (*_OF_EMPTY_ACCOUNTS, *EXPLAINED, Reason.INVALID_ORDER)
+)
 """The only refusal reasons that can get a warning.
 
 They are stored as bytes, so that an interface can compare them without decoding the refusal.
@@ -209,8 +219,14 @@ class ReportWarnings:
                 refusal = execution.events[-1]
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:
                     warning = accounts.warning(name)
-            if (execution.is_about_list or not execution.accepted) and not _is_cancel(command):
-                warning = warning or warning_of_orders(state.exchange, execution)
+            if not _is_cancel(command):
+                if not execution.accepted and isinstance(last := execution.last_event(), Rejection):
+                    lines = (warning, warning_of_refusal(state.exchange, last, self._caller.is_for))
+                    warning = "\n".join(filter(None, (*lines, warning_of_orders(state.exchange, execution)))) or None
+                elif execution.is_about_list:
+                    warning = warning or warning_of_orders(state.exchange, execution)
+            elif execution.accepted and execution.is_about_list:
+                warning = warning_of_cancel(state.exchange, execution)
             if execution.accepted and (type(command) is ReplaceOrder or execution.is_about_list):
                 decoded = command.decoded() if isinstance(command, EncodedOrder) else command
                 if isinstance(decoded, ReplaceOrder):
@@ -221,9 +237,14 @@ class ReportWarnings:
         return found
 
     def _of_accepted(self, command: Command, accounts: KnownAccounts) -> str | None:
-        if isinstance(command, FUNDING):
-            return self.of_funding(command)
-        warnings = [warning_of_dividends(self._reads.state, command)]
+        exchange = self._reads.state.exchange
+        warnings = [self.of_funding(command), warning_of_dividends(self._reads.state, command)]
+        if isinstance(command, CorrectPayment) and command.allow_debt:
+            balances = exchange.balances(command.from_account, command.asset)
+            in_debt = [(one.account, one.asset) for one in balances if one.free.mantissa < 0]
+            warnings.append(warning_of_shortfalls(exchange, in_debt))
+        if isinstance(command, SetAccountStatus) and command.status is AccountStatus.BLOCKED:
+            warnings.append(warning_of_block(exchange, command.account))
         if isinstance(command, AddAsset):
             warnings.append(self._assets.warning(command.asset))
             warnings.append(warning_of_asset(command.asset, command.decimals))

@@ -139,7 +139,7 @@ def new_with_quantity(text):
         (json.dumps(NEW), NEW_ORDER),
         (new_with(post_only=True, not_after=17), NEW_ORDER._replace(post_only=True, not_after=17)),
         (new_with(account=...), NEW_ORDER._replace(account="default")),
-        (new_with(account=None, post_only=None, not_after=None), NEW_ORDER._replace(account="default")),
+        (new_with(post_only=None, not_after=None), NEW_ORDER),
         (new_with(order_type=..., time_in_force=...), NEW_ORDER),
         (
             new_with(order_type="market", time_in_force=..., price=...),
@@ -442,7 +442,7 @@ def test_a_quantity_that_is_not_a_positive_number_is_refused(text, problem):
         ),
         (new_with(stop_price="x"), "stop_price", "stop_price: .* is not a decimal number"),
         (new_with(display_quantity=0), "display_quantity", "display_quantity: 0 is not above zero"),
-        (new_with(expire_time="soon"), "expire_time", "expire_time: got str; expected an integer from 0 to .*nanosec"),
+        (new_with(expire_time="soon"), "expire_time", "expire_time: 'soon' is not a time; .*nanosec"),
         (new_with(expire_time=-1), "expire_time", "expire_time: -1 is out of range"),
         (new_with(expire_time=2**63), "expire_time", "out of range"),
         (new_with(quantity=...), "quantity", "quantity: missing; expected a decimal number above zero"),

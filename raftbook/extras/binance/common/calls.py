@@ -24,7 +24,7 @@ from raftbook.extras.binance.common.errors import (
 )
 from raftbook.extras.binance.common.rate_limits import RateLimits
 from raftbook.extras.binance.common.shapes import MILLISECOND_NS
-from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, parse_number
+from raftbook.formats.json.numbers import parse_number
 from raftbook.queries import State
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.service.caller import Caller
@@ -254,7 +254,7 @@ def _last_time(text: str) -> int:
 @lru_cache(maxsize=4096)
 def number(text: str) -> Number:
     """Parses a positive decimal number exactly. Cached, as prices and quantities repeat."""
-    found = parse_number(text.encode(), 1) if len(text) <= MAX_NUMBER_CHARACTERS else None
+    found = parse_number(text.encode(), 1)
     if isinstance(found, Number):
         return found
     raise ValueError(text)

@@ -430,7 +430,9 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "set_account_status",
         "Accounts",
-        "Blocks an account, or unblocks it. `blocked` cancels all its orders, and lets no money leave it.",
+        """Blocks an account, or unblocks it. `blocked` cancels all its orders, and refuses its orders and payments.
+
+        The venue can still correct its balance, and capture the holds that are open. The `warning` names those.""",
         ("PATCH", "/v1/accounts/{account}"),
         example={"status": "blocked"},
     ),

@@ -70,7 +70,7 @@ PROTECTED: Final[Codes] = {
 # A linearizable read sends a tick through the log, so it can be refused like a command.
 READING: Final[Codes] = {429: ("busy",), 503: ("not_caught_up", "no_quorum"), 507: ("storage_full",)}
 SUBMITTING: Final[Codes] = {
-    409: ("feature_not_enabled", "majority_needed"),
+    409: ("feature_not_enabled", "majority_needed", "too_many_payees"),
     429: ("busy",),
     503: ("draining", "not_caught_up"),
     507: ("storage_full",),

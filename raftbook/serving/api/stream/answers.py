@@ -92,7 +92,8 @@ def _frame(request: CommandRequest, writer: ReportWriter, out: BytesWriter, warn
     if isinstance(report, Report) and report.refusal is not None:
         return _frame_with(label, "error", problem_json(final_problem(report.refusal)))
     if request.warning is not None and isinstance(report, Report) and report.skipped is None:
-        warning = request.warning if report.execution is not None and report.execution.accepted else warning
+        is_accepted = report.execution is not None and report.execution.accepted
+        warning = "\n".join(filter(None, [request.warning, warning])) if is_accepted else warning
     if warning is not None:
         return _frame_with(label, "report", {**writer.json(report), "warning": warning})
     if not isinstance(label, bytes):

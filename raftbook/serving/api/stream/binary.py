@@ -14,7 +14,7 @@ from raftbook.formats.binary import ERROR, INSTRUMENT, PENDING, SKIPPED
 from raftbook.formats.binary.answers import AnswerWriter
 from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import command_to_json
-from raftbook.formats.json.admission import swapped_exits
+from raftbook.formats.json.admission import mistake_in
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.views import omitted_to_json
 from raftbook.serving.api.stream.answers import is_doubtful
@@ -198,4 +198,4 @@ def _fault_of(command: Command, decimals: Callable[[], Decimals]) -> InvalidComm
                 and not decimals().may_be_for_contract(command_to_json(command))
             ):
                 return InvalidCommandError(f"{field} must be above zero; only the prices of a contract can be lower")
-    return swapped_exits(command)
+    return mistake_in(command)

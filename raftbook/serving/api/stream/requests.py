@@ -23,6 +23,7 @@ from raftbook.formats.json import (
 from raftbook.formats.json.form_reader import command_from_values
 from raftbook.formats.json.forms import Form, form_of
 from raftbook.formats.json.market import AT_ONCE_MS, BALANCES, ORDERS, POSITIONS, TAPE
+from raftbook.formats.json.typed.iso_times import LEAST_TIME
 from raftbook.records.feed import (
     AccountBalances,
     AccountFills,
@@ -140,6 +141,9 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
         form = _decode_plain_frame(data)
         given = _values_of(form)
         command = command_from_values(type(form), given, _random_id)
+        expire_time = getattr(command, "expire_time", None)
+        if expire_time is not None and expire_time < LEAST_TIME:
+            return None
         wait, wait_s = given[_ID_AT + 1], given[_ID_AT + 2]
         wait_s = _USUAL_WAIT_S if wait is None and wait_s is None else _known_wait_s(wait, wait_s)
         request_id = _id_text(given[_ID_AT])

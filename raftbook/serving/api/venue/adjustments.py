@@ -46,6 +46,7 @@ from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.http_callers import caller_of
+from raftbook.serving.service.money_warnings import warning_of_dry_run
 from raftbook.serving.service.report_warnings import ReportWarnings
 from raftbook.vocabulary.commands import (
     COMMANDS,
@@ -155,12 +156,13 @@ class AdjustmentHandlers(Handlers):
 
         def make() -> Json:
             state = self._reads.state
-            document = _outcome_document(state, dry_run(state, command), query["limit"])
+            document = _outcome_document(state, outcome := dry_run(state, command), query["limit"])
             if isinstance(command, CorrectTrade) and command.trade_log_index is not None:
                 document["trade"] = _trade_document(command)
             if isinstance(command, RefundQuestion):
                 document |= {"results": [], "refund": command.question}
-            if warning := warning_of_dividends(state, command):
+            of_holds = warning_of_dry_run(state, outcome)
+            if warning := "\n".join(filter(None, (warning_of_dividends(state, command), of_holds))):
                 document["warning"] = warning
             return document
 

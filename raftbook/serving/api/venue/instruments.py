@@ -23,7 +23,7 @@ from raftbook.vocabulary.types import DAY_NS, SECOND_NS, Number, Reason
 
 _TAG: Final = "Market"
 _AHEAD_NS: Final = 7 * DAY_NS
-_NUMBER: Final = r"-?(?:0|[1-9][0-9]{0,18})(?:\.[0-9]{1,18})?(?:[eE][+-]?[0-9]{1,2})?"
+_NUMBER: Final = r"-?(?:0|[1-9][0-9]{0,18})(?:\.[0-9]{1,40})?(?:[eE][+-]?[0-9]{1,2})?"
 _PRICE: Final = Parameter(
     "price",
     {"type": "string", "pattern": pattern_of(_NUMBER), "examples": ["1"]},

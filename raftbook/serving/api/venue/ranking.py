@@ -56,7 +56,7 @@ _WITHOUT: Final = Parameter(
     expectation="at most 100 accounts, with commas between them",
 )
 _SINCE: Final = time_parameter("since", "Leave out accounts that had a deposit or a transfer before this time.", 0)
-_ONE_PRICE: Final = rf"(?:{SYMBOL_PATTERN.pattern})=-?[0-9]{{1,19}}(?:\.[0-9]{{1,18}})?(?:[eE][+-]?[0-9]{{1,2}})?"
+_ONE_PRICE: Final = rf"(?:{SYMBOL_PATTERN.pattern})=-?[0-9]{{1,19}}(?:\.[0-9]{{1,40}})?(?:[eE][+-]?[0-9]{{1,2}})?"
 _PRICE: Final = Parameter(
     "price",
     {"type": "string", "pattern": pattern_of(f"{_ONE_PRICE}(?:,{_ONE_PRICE}){{0,99}}")},

@@ -25,7 +25,7 @@ from tests.support.sample_orders import order, sell
     ("method", "path", "body"),
     [
         ("POST", "/v1/orders", sell("b2")),
-        ("POST", "/v1/orders", order("d1", account=None)),
+        ("POST", "/v1/orders", {name: value for name, value in order("d1").items() if name != "account"}),
         ("DELETE", "/v1/orders?account=bob", None),
         ("DELETE", "/v1/orders/by-client-id/bob/b1", None),
         ("DELETE", "/v1/orders/1?account=bob", None),

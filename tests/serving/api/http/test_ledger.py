@@ -195,8 +195,9 @@ class TestRoleMoney:
         [
             ("/v1/withdrawals", ONE, [403, 200, 200]),
             ("/v1/withdrawals", {**ONE, "account": "bob"}, [403, 403, 409]),
-            ("/v1/holds", HOLD, [403, 200, 200]),
-            ("/v1/holds/capture", {"account": "bob"}, [403, 403, 409]),
+            ("/v1/holds", HOLD, [403, 403, 200]),
+            ("/v1/holds/release", {"account": "alice"}, [403, 403, 409]),
+            ("/v1/holds/capture", {"account": "alice"}, [403, 403, 409]),
             ("/v1/deposits", ONE, [403, 403, 200]),
             ("/v1/transfer-lists", {"account": "alice", "legs": [PAY_BOB]}, [403, 200, 200]),
             ("/v1/transfer-lists", {"account": "bob", "legs": [{**PAY_BOB, "account": "alice"}]}, [403, 403, 200]),
@@ -204,7 +205,7 @@ class TestRoleMoney:
             ("/v1/transfer-lists", {"account": "alice", "legs": [{"op": "deposit", **ONE}]}, [403, 403, 200]),
         ],
     )
-    async def test_a_key_pays_only_from_its_accounts_and_deposits_only_if_it_is_for_all(
+    async def test_a_key_pays_only_from_its_accounts_and_deposits_or_holds_only_if_it_is_for_all(
         self, venue, path, body, statuses
     ):
         found = []

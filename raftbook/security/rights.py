@@ -1,0 +1,14 @@
+"""Says which payments need a key for all accounts. Pure."""
+
+from __future__ import annotations
+
+from raftbook.vocabulary.commands import Deposit, Transfer, TransferList, Withdraw
+from raftbook.vocabulary.types import TransferType
+
+
+def why_all_accounts(payment: object) -> str | None:
+    """Returns why a key for the payers' accounts is not enough, or None if it is."""
+    legs = payment.legs if isinstance(payment, TransferList) else ()
+    if isinstance(payment, Deposit) or any(leg.op is TransferType.DEPOSIT for leg in legs):
+        return "a deposit makes new money"
+    return None if isinstance(payment, Withdraw | Transfer | TransferList) else "a hold protects the venue or a payee"
