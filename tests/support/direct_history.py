@@ -35,6 +35,7 @@ class DirectHistory(MemoryHistory):
     """It has what NodeService calls of a HistoryClient."""
 
     footprint = None
+    has_unsettled_references = False
 
     def __init__(self, _settings=None, state=None, _agreed_time=None, _jobs=None) -> None:
         super().__init__(state, _temporary_store)

@@ -23,7 +23,7 @@ def advise(space: FreeSpace, margin_bytes: int, history: Footprint | None) -> st
         return f"{advice}; the history has not reported how much it can free"
     if history.has_reader:
         return f"{advice}; first end the program that keeps reading its history, which may free enough"
-    max_bytes = (history.disk_bytes - wanted_bytes) // _MIB * _MIB
+    max_bytes = (history.disk_bytes - wanted_bytes - history.references_bytes) // _MIB * _MIB
     kept_bytes = database_share(max_bytes, has_large_blocks=False)
     first_bytes = history.work_bytes - space.figures.free_bytes - lendable_bytes(space.figures, margin_bytes)
     if kept_bytes <= history.fixed_bytes or first_bytes >= space.missing_bytes:

@@ -54,6 +54,7 @@ from raftbook.records.history.worker.messages import (
     Synced,
     Told,
     Trouble,
+    Unsettled,
     Witness,
     decode_from_history,
     decode_symbols,
@@ -175,6 +176,7 @@ class HistoryClient:
         self.footprint: Footprint | None = None
         self.has_gaps = True
         """Whether the history lacks a part that no limit has removed. True until it has told."""
+        self.has_unsettled_references = False
 
     def start(self, on_missing: Callable[[Missing], None]) -> None:
         """Start the history process. `on_missing` is called for each gap; it must fetch the items and call `supply`."""
@@ -418,7 +420,7 @@ class HistoryClient:
 
     async def _talk(self, reader: asyncio.StreamReader, writer: Writer) -> None:
         """Send a new process all unconfirmed events and open queries. Then handle its messages until it exits."""
-        self._writer = writer
+        self._writer, self.has_unsettled_references = writer, False
         try:
             for _, told in self._waiting:
                 writer.write(told)
@@ -457,6 +459,8 @@ class HistoryClient:
             self._compare(message)
         elif isinstance(message, Filled):
             self.used_ratio, self.footprint, self.has_gaps = message.ratio, message.footprint, message.has_gaps
+        elif isinstance(message, Unsettled):
+            self.has_unsettled_references = message.is_unsettled
         elif isinstance(message, Missing):
             self.has_gaps |= message.is_urgent
             self._on_missing(message)

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
+from raftbook.records.history.extent import Span
 from raftbook.records.history.items import Place
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.vocabulary.records import HoldRecord
@@ -209,16 +210,68 @@ class FindChecksum(Struct, frozen=True, array_like=True, tag="checksum"):
 class FindReferences(Struct, frozen=True, array_like=True, tag="references"):
     """A query for the payments of the last 30 days with these accounts and references. Returns KnownReferences.
 
-    The answer waits until the search can reach `wanted_index`, or has met a hole. Holes up to `waived_index` do not
-    count. `current_index` is the node's log index if it has caught up with its leader.
+    The answer waits until the search can reach `wanted_index`, or has met a hole. `waived_index` is that of the log's
+    last `waive_references`.
     """
 
-    names: list[tuple[str, str]]
     wanted_index: int
+    names: list[tuple[str, str]]
     waived_index: int
     now: int
-    current_index: int | None
 
+
+class FindCoverage(Struct, frozen=True, array_like=True, tag="coverage"):
+    """A query for the Coverage of the index of references, once the history has reached `wanted_index`."""
+
+    wanted_index: int
+
+
+class ConfirmReferences(Struct, frozen=True, array_like=True, tag="confirm"):
+    """Like FindCoverage, but from the index's own node, with what its state knows at `wanted_index`.
+
+    With `is_current`, the node has caught up with its leader. No payment is later than `paid_at`.
+    """
+
+    wanted_index: int
+    is_current: bool
+    watermarks: dict[str, int]
+    paid_at: int
+    now: int
+
+
+class WaiveHoles(Struct, frozen=True, array_like=True, tag="waive"):
+    """Prepares a `waive_references` after `wanted_index` for these log indexes. Returns True once that is stored."""
+
+    wanted_index: int
+    spans: tuple[Span, ...]
+    waived_index: int
+
+
+class ExportReferences(Struct, frozen=True, array_like=True, tag="export"):
+    """A query for the ReferencePage that begins with the bucket `first`. The pages reach at least `wanted_index`."""
+
+    wanted_index: int
+    first: int
+
+
+class ReferencePage(Struct, frozen=True, array_like=True):
+    """Some buckets of an index. The next page begins at `following`, unless that is 0. `size_bytes` is that of all."""
+
+    file_id: int
+    first: int
+    following: int
+    note: bytes
+    size_bytes: int
+    buckets: list[bytes]
+
+
+class ImportReferences(Struct, frozen=True, array_like=True, tag="import"):
+    """Hands over the next page of a peer's index. Returns whether it was taken. The last one starts the merge."""
+
+    page: ReferencePage
+
+
+ReferenceQuery = FindReferences | FindCoverage | ConfirmReferences | WaiveHoles | ExportReferences
 
 Query = (
     Find
@@ -239,7 +292,8 @@ Query = (
     | FindStretch
     | FindExtent
     | FindChecksum
-    | FindReferences
+    | ReferenceQuery
+    | ImportReferences
 )
 
 

@@ -25,7 +25,7 @@ from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, c
 from raftbook.records.history.checksums import REMOVED, REMOVED_DAYS, REMOVED_SUMS, Row
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.folding import add_transfers
-from raftbook.records.history.items import log_index_of, place_of
+from raftbook.records.history.items import Place, log_index_of, place_of
 from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
 from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import add_money
@@ -82,6 +82,11 @@ def are_whole(connection: Connection, extent: Extent, part: str = "") -> bool:
     """Whether the saved totals and daily candles account for every entry that retention deleted."""
     # With `part` set to SUMS, only the totals are checked. With DAYS, only the daily candles are.
     return _completeness(connection, extent) in (1, part)
+
+
+def last_removed(connection: Connection, extent: Extent) -> Place | None:
+    items = (item for _, item, _, _, cut_at in REMOVED.all(connection) if item and cut_at is None)
+    return next((place for place in map(place_of, items) if place.log_index == extent.removed_up_to), None)
 
 
 def removed_sums(connection: Connection, extent: Extent, name: str) -> Sums:

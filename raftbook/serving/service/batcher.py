@@ -20,17 +20,17 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast, final
 
-from raftbook.errors import BusyError, NotHeldError, OutcomeUnknownError, RaftbookError
+from raftbook.errors import BusyError, InvalidCommandError, NotHeldError, OutcomeUnknownError, RaftbookError
 from raftbook.serving.server.formats.problems import draining_problem
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.serving.service.node import Service
-from raftbook.serving.service.reference_search import to_search, with_searches
+from raftbook.serving.service.reference_search import prepare_waiver, to_search, with_searches
 from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, CommandRequest, refused
 from raftbook.serving.service.stamping import Stamping, admission_refusal
 from raftbook.serving.service.trade_terms import with_trade_terms
 from raftbook.serving.service.wrong_names import checked_cancel
-from raftbook.vocabulary.commands import CancelAll, CorrectTrade
+from raftbook.vocabulary.commands import CancelAll, CorrectTrade, WaiveReferences
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamp_bytes import encode_stamp
@@ -87,6 +87,20 @@ async def _batch_of(service: Service, caller: Caller, *, is_rest: bool) -> str |
     return caller.name if uses_batch_origin else None
 
 
+async def _with_waiver_prepared(
+    service: Service, caller: Caller, command: Submission, stamp: Stamp | None
+) -> Submission:
+    """Returns the command, or the refusal to log for a stamped waiver. Raises InvalidCommandError for one without."""
+    try:
+        if type(command) is WaiveReferences:
+            await prepare_waiver(service)
+    except InvalidCommandError as error:
+        if stamp is None:
+            raise
+        return admission_refusal(caller, error)
+    return command
+
+
 async def _submit_together(
     service: Service,
     stamping: Stamping,
@@ -107,6 +121,9 @@ async def _submit_together(
     # which keeps them in order.
     is_whole = wait_s == 0 and len(commands) > PART
     until = await _wait_to_enter(service, caller, wait_s, follows_batches=not is_whole)
+    if WaiveReferences in map(type, commands):
+        commands = [await _with_waiver_prepared(service, caller, command, stamp) for command in commands]
+        caller.check_current()
     if places := to_search(service, commands):
         searched = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
         commands = [searched.get(at, command) for at, command in enumerate(commands)]
@@ -171,7 +188,10 @@ class CommandBatcher:
         self._behind_batches: set[Caller] = set()
         """The callers of the requests in `_arrived` that must wait, because an earlier batch of theirs was pending."""
         self._without_terms: list[CommandRequest] = []
-        """The trade corrections in `_arrived` for which the details of the original trade must still be looked up."""
+        """The trade corrections in `_arrived` for which the details of the original trade must still be looked up.
+
+        Waivers wait here too, until the members have been asked.
+        """
         self._holding: asyncio.Task[None] | None = None
         self._entered: dict[int, _Entered] = {}
         """The groups that still have unanswered commands, by their first sequence number."""
@@ -191,7 +211,8 @@ class CommandBatcher:
         for request in requests:
             if request.caller is not None and self._service.submissions.has_batch_of(request.caller.name):
                 self._behind_batches.add(request.caller)
-            if type(request.command) is CorrectTrade and request.command.trade_log_index is None:
+            kind = type(request.command)
+            if kind is WaiveReferences or (kind is CorrectTrade and request.command.trade_log_index is None):
                 self._without_terms.append(request)
 
     async def close(self) -> None:
@@ -241,6 +262,10 @@ class CommandBatcher:
         self.hand_over()
 
     async def _with_terms(self, request: CommandRequest) -> Submission:
+        if type(request.command) is WaiveReferences:
+            return await _with_waiver_prepared(
+                self._service, request.caller or self._caller, request.command, request.stamp
+            )
         try:
             return await with_trade_terms(self._service, request.command)
         except RaftbookError as error:
@@ -449,7 +474,8 @@ class RequestBatcher:
             caller.check_command(command)
             caller.count_orders(command)
         caller.has_submitted = True
-        if len(commands) != 1 or _must_wait(self._service, caller) or to_search(self._service, commands):
+        is_plain = len(commands) == 1 and type(commands[0]) is not WaiveReferences
+        if not is_plain or _must_wait(self._service, caller) or to_search(self._service, commands):
             self._shared.hand_over()  # Pass earlier requests to the intake first, to keep the order.
             return await _submit_together(self._service, self._stamping, caller, commands, wait_s, when_joined, stamp)
         when_joined()

@@ -13,6 +13,7 @@ from prometheus_client.core import Metric
 from raftbook.basics.jobs import Jobs
 from raftbook.cluster.node.known_nodes import KnownNodes
 from raftbook.cluster.node.peer_signatures import PeerSignatures
+from raftbook.cluster.node.reference_supply import ReferenceSupply
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.notary.handovers import Handover
 from raftbook.notary.notes import Signer
@@ -75,6 +76,8 @@ class Service(Reads, Protocol):
 
     @property
     def submissions(self) -> Submissions: ...
+    @property
+    def references(self) -> ReferenceSupply: ...
     @property
     def jobs(self) -> Jobs: ...
     @property

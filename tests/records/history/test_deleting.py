@@ -195,6 +195,7 @@ def test_on_a_low_disk_the_history_reports_its_total_and_unprunable_size(limits,
             "fixed_bytes": 64 * 1_024 + 200 * days,
             "work_bytes": store.file_bytes() - main_bytes + (2 << 20),
             "has_reader": False,
+            "references_bytes": 0,
         }
         store.add(26, trades(store.index, 26))
         store.checkpoint()

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 from msgspec.structs import astuple, replace
 
-from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.basics.file_names import HISTORY_NAME, REFERENCES_NAME
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.lookups import FindItems, Items, Page
 from raftbook.records.history.search.answering import answer
@@ -164,7 +164,9 @@ class Node:
         pytest.fail("the history never rests")
 
     def _note_state(self):
-        names = (re.sub(r"(?<=ed-)\d+", "ID", one.name) for one in self.path.parent.iterdir())
+        names = (
+            re.sub(r"(?<=ed-)\d+", "ID", one.name) for one in self.path.parent.iterdir() if one.name != REFERENCES_NAME
+        )
         files = sorted(name for name in names if not name.endswith((HISTORY_NAME, "peers", "-wal", "-shm")))
         extent = self.store and self.store.extent
         covered = f"{extent.removed_up_to}..{extent.index}, gaps {[*map(tuple, extent.gaps)]}" if extent else "closed"

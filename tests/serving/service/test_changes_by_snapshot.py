@@ -53,7 +53,7 @@ CHANGES = (
     [op("transfer", **CASH, reference="d3", to_account="bob")],
     [op("hold", **CASH, reference="h1", to_account="bob"), op("hold", **CASH, reference="h2")],
     [op("capture", account="alice", reference="h1")],
-    [op("release", account="alice", reference="h2"), op("waive_references")],
+    [op("release", account="alice", reference="h2")],
     [op("transfer_list", account="bob", reference="l1", legs=[op("deposit", **CASH)])],
     [op("pay_dividend", asset="GOLD", paid_asset="USD", reference="d4", **PAID)],
     [op("correct_payment", asset="USD", to_account="alice", reference="d5", **PAID, **WHY)],
@@ -136,7 +136,10 @@ def content_of(snapshot):
 
 
 def test_the_changes_include_every_command():
-    assert {command["op"] for change in CHANGES for command in change} == {row.op for row in TABLE}
+    # A healthy node refuses a waiver, which changes no read and no feed.
+    assert {command["op"] for change in CHANGES for command in change} == {row.op for row in TABLE} - {
+        "waive_references"
+    }
 
 
 @pytest.mark.sweep

@@ -6,8 +6,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar
 
+import msgspec
+
+from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.lookups import FindReferences, Query
+from raftbook.records.history.lookups import Query, ReferenceQuery
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.records.history.search.answering import answer
@@ -70,12 +73,12 @@ class MemoryHistory:
 
     async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
         store = self._caught_up()
-        if isinstance(question, FindReferences):
-            index = self._references = self._references or ReferenceIndex(store, None, is_durable=False)
-            while (known := index.find(question)) is None:
-                index.step()
-            assert isinstance(known, kind)
-            return known
+        if isinstance(question, ReferenceQuery):
+            index = self._references = self._references or ReferenceIndex(store, None)
+            while (known := index.answer(question)) is None:
+                if not index.step():
+                    raise NotReadyError("the history has not reached this log index")
+            return msgspec.msgpack.decode(msgspec.msgpack.encode(known), type=kind)
         reader = store.connect()
         try:
             found = answer_of(reader, question)

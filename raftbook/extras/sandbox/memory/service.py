@@ -20,6 +20,7 @@ from raftbook.cluster.node.known_nodes import known_nodes
 from raftbook.cluster.node.leader_transfers import ONLY_VOTER
 from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.publisher import Publisher
+from raftbook.cluster.node.reference_supply import ReferenceSupply
 from raftbook.cluster.node.status import NodeStatus, PeerStatus
 from raftbook.errors import NotEnabledError, NotHeldError, TransferRefusedError
 from raftbook.extras.sandbox.memory.history import MemoryHistory
@@ -78,6 +79,7 @@ class MemoryService:
         self.submissions = self.cluster = self
         self.state = StateMachine()
         self.history = MemoryHistory(lambda: self.state)
+        self.references = ReferenceSupply(lambda: self.history, lambda: self.state, lambda: self.log_time_now)
         self._publisher = Publisher(max(limits.reports_kept, limits.max_commands_per_request))
         self._feed_updater = FeedUpdater(
             lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call()

@@ -1,269 +1,394 @@
-"""Fills the index of references from the history, and answers a node's searches.
+"""Fills the index of references from the history, answers searches, and merges it with another index.
 
-It reads new payments into memory, and writes them to its file in large batches. So a small venue has no such file until
-retention removes something. The index never guesses:
+It reads new payments into memory, and writes them to its file in large batches. The index never guesses:
 
 | what happens | what it does |
 |---|---|
-| the history lacks entries, now or later | it notes a *hole*, which ends a search, and reads them if they come |
-| retention is about to remove entries | it first writes all that it has read |
-| its file is damaged, or belongs to another log | it deletes the file, and starts again |
-| its file cannot be written | it reports that, and opens the file again later |
+| the history lacks entries that it has not read | it notes a *hole*, which ends a search, and reads them if they come |
+| retention is about to remove entries | it first writes them |
+| its file cannot be written | it keeps the entries in memory, and tries again |
+| its file is damaged, or belongs to another log | it raises UnfitIndexError, and its owner starts a new one |
 """
 
 from __future__ import annotations
 
 import os
-import sqlite3
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
-from hashlib import blake2b
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
-from msgspec import Struct
+from msgspec.structs import replace
 
-from raftbook.records.history.extent import Span, without
-from raftbook.records.history.items import Place, decode_hold, decode_transfer
-from raftbook.records.history.lookups import Find, FindReferences, KnownReference, KnownReferences
+from raftbook.basics.systems import sync_names
+from raftbook.records.history.extent import Span
+from raftbook.records.history.lookups import (
+    ConfirmReferences,
+    ExportReferences,
+    FindCoverage,
+    FindReferences,
+    KnownReference,
+    KnownReferences,
+    ReferencePage,
+    ReferenceQuery,
+    WaiveHoles,
+)
 from raftbook.records.history.references.buckets import (
-    KEY_BYTES,
     Buckets,
-    DamagedBucketError,
+    IndexFailedError,
+    UnfitIndexError,
+    delete_file,
     entry_of,
     time_in,
     value_in,
 )
+from raftbook.records.history.references.coverage import Coverage, Hole, Waiver, common, outside, parts_of
+from raftbook.records.history.references.note import (
+    KEPT_DAYS,
+    Note,
+    OtherSalt,
+    decode_note,
+    earlier_waivers,
+    encode_note,
+    keep_from,
+    key_of,
+    newest_days,
+)
+from raftbook.records.history.references.payments import payments_after
+from raftbook.records.history.references.transfer import Draft, is_contradicted, page_of
 from raftbook.records.history.search.copies import first_place_after
-from raftbook.records.history.search.scan import pieces_for
 from raftbook.records.history.store import Store
-from raftbook.vocabulary.codes import HOLD_CHANGED, TRANSFERRED
-from raftbook.vocabulary.event_bytes import encode_plain, kind_of
-from raftbook.vocabulary.events import HoldEvent, TransferEvent
-from raftbook.vocabulary.records import HoldRecord, Leg
-from raftbook.vocabulary.references import terms_of_list, terms_of_transfer
-from raftbook.vocabulary.types import DAY_NS, TRANSFERS_KEPT_NS
+from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.records import HoldRecord
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
 ENTRIES_PER_BATCH: Final = 100_000
 """So many references wait in memory, where they take 20 MB. A smaller batch would write the same buckets more often."""
-_ITEMS_PER_STEP: Final = 500
-_DECODERS: Final[dict[int, Callable[[bytes], TransferEvent | HoldEvent]]] = {
-    TRANSFERRED: decode_transfer,
-    HOLD_CHANGED: decode_hold,
-}
+_MOST_WAITING: Final = 1_000_000
+"""While the file cannot be written, so many references wait in memory. Retention then makes a hole of later ones."""
+_PAYMENTS_PER_STEP: Final = 500
 _decode_value: Final = msgspec.msgpack.Decoder(int | HoldRecord).decode
 
 
-class IndexFailedError(Exception):
-    """The index cannot use its file. Close it; a new `ReferenceIndex` starts from what is on the disk."""
+class ReferenceIndex:
+    """The index of one node. Without a `path`, its file is in memory. Its methods raise IndexFailedError.
 
-
-class _Hole(NamedTuple):
-    """Log indexes that the history lacked. None of their entries is later than `time`, which is 0 if it is unknown."""
-
-    span: Span
-    time: int
-
-
-class _Note(Struct, array_like=True):
-    """The file has the references up to the log index `through`, except in the `holes`.
-
-    It has none after `witness`: an entry of the history, whose time shows to which log the file belongs. The random
-    `salt` keeps clients from choosing references that crowd one bucket.
+    `store` is the node's history, which must match the log. Set it again when the history is opened anew.
     """
 
-    salt: bytes
-    through: int = 0
-    holes: tuple[_Hole, ...] = ()
-    witness: Place = Place(0, 0)
+    def __init__(
+        self, store: Store, path: Path | None, *, is_durable: bool = False, waivers: tuple[Waiver, ...] | None = None
+    ) -> None:
+        """`waivers` are those of an index that this one replaces."""
+        self.store, self._path, self._is_durable = store, path, is_durable
+        self._open()
+        if not self._file.note:
+            # A history that has gaps and no index is from release 0.15.0, which wrote that file only when it had to.
+            waivers = earlier_waivers(store.extent.gaps) if waivers is None else waivers
+            self._coverage = self._written = Coverage(waivers=waivers)
+            try:
+                self._keep(replace(self._stored, coverage=self._coverage))
+            except IndexFailedError:
+                self.close()
+                raise
+        self._is_confirmed = False
+        self._unproven = self._stored.proof
+        """The file's proof, until the history or the log has shown that the file belongs to this log."""
+        self.is_merging = False
+        self._job: Iterator[None] | None = None
 
-
-class ReferenceIndex:
-    """The index for one open history. Without a `path`, its file is in memory."""
-
-    def __init__(self, store: Store, path: Path | None, *, is_durable: bool) -> None:
-        self._store, self._path, self._is_durable = store, path, is_durable
-        self._file: Buckets | None = None
-        self._stored = _Note(os.urandom(16))
-        if path is not None and path.exists():
-            with self._using_file() as file:
-                self._stored = msgspec.msgpack.decode(file.note, type=_Note) if file.note else self._stored
-        self._through, self._holes = self._stored.through, self._stored.holes
-        self._is_confirmed = self._has_new_hole = False
+    def _open(self) -> None:
+        self._file = Buckets(self._path, is_durable=self._is_durable)
+        self._stored = decode_note(self._file.note) if self._file.note else Note(os.urandom(16))
+        self._coverage, self._days = self._stored.coverage, self._stored.days
+        self._file_id = int.from_bytes(os.urandom(7))
         self._waiting: dict[bytes, bytes] = {}
         """The entries that were read, and are not in the file yet, by their keys."""
-        self._writing: Iterator[None] | None = None
+        self._written = self._coverage
+        """The coverage without the waiting entries."""
+        self._paid_index = (self._stored.proof or self._stored.witness).log_index
+        """No reference of the index is from a later log index."""
+        self._must_write = False
 
     def close(self) -> None:
-        if self._file is not None:
-            self._file.close()
+        self._job = None
+        self._file.close()
 
-    @contextmanager
-    def _using_file(self) -> Iterator[Buckets]:
-        try:
-            self._file = self._file or Buckets(str(self._path or ":memory:"), is_durable=self._is_durable)
-            yield self._file
-        except (DamagedBucketError, sqlite3.Error) as error:
-            is_damaged = not isinstance(error, sqlite3.OperationalError) or error.sqlite_errorname == "SQLITE_ERROR"
-            if is_damaged:
-                raise self._deleted(f"it was damaged ({error})") from error
-            raise IndexFailedError(f"{error}: {self._path}") from error
+    @property
+    def coverage(self) -> Coverage:
+        """What the index has, or can still read from the history."""
+        return self._coverage.with_history(self.store.extent)
 
-    def _deleted(self, reason: str) -> IndexFailedError:
-        self.close()
-        if self._path is not None:
-            delete_index(self._path)
-        return IndexFailedError(f"{self._path} is built anew, since {reason}")
+    @property
+    def needs_the_log(self) -> bool:
+        """Whether only `ConfirmReferences` can show to which log the file belongs."""
+        return self._unproven is not None or self._stored.witness.log_index > self.store.index
 
-    # Answering.
+    @property
+    def has_proof(self) -> bool:
+        return self._stored.proof is not None or not self._stored.witness.log_index
 
-    def find(self, question: FindReferences) -> KnownReferences | None:
-        """Answers a search, or returns None if `step` must run first."""
-        if not self._confirm():
-            if question.current_index is not None and question.current_index < self._stored.witness.log_index:
-                raise self._deleted("it is ahead of the log")
-            return None
-        self._note_gaps()
-        self._holes = tuple(hole._replace(time=hole.time or question.now) for hole in self._holes)
-        young = (hole.span for hole in self._holes if question.now <= hole.time + TRANSFERS_KEPT_NS)
-        lacking = next((span for span in young if span.up_to > question.waived_index), None)
-        searched_index = self._through if lacking is None else lacking.after
-        if searched_index < question.wanted_index and (lacking is None or self._next_span() is not None):
-            return None
-        keys = [self._key(*name) for name in question.names]
-        entries = [*map(self._waiting.get, keys)]
-        if self._file is not None:
-            with self._using_file() as file:
-                entries = [_newer(entry, file.newest(key)) for entry, key in zip(entries, keys, strict=True)]
-        found = [KnownReference(time_in(one), _decode_value(value_in(one))) if one else None for one in entries]
-        return KnownReferences(searched_index, lacking is not None, found)
+    @property
+    def sure_waivers(self) -> tuple[Waiver, ...]:
+        """The waivers, if the file is known to belong to this log."""
+        return self._coverage.waivers if self._is_confirmed and self._unproven is None else ()
 
-    def _key(self, account: str, reference: str) -> bytes:
-        return blake2b(f"{account} {reference}".encode(), digest_size=KEY_BYTES, salt=self._stored.salt).digest()
+    @property
+    def wants_to_write(self) -> bool:
+        return self._is_confirmed and (self._must_write or self._job is not None)
+
+    @property
+    def size_bytes(self) -> int:
+        return self._file.size_bytes
+
+    def is_stored(self, now: int) -> bool:
+        """Whether the index has read all of the history, and a restart would find no hole."""
+        return self._next_span() is None and not self._written.with_history(self.store.extent).lost(now)
+
+    def blank_note(self) -> Note:
+        return Note(self._stored.salt)
 
     def _confirm(self) -> bool:
-        """Whether the file belongs to the history's log. False while the history is too short to tell."""
-        witness, store = self._stored.witness, self._store
+        """Whether the history has reached the file's witness, and does not contradict it."""
+        witness, store = self._stored.witness, self.store
         if not self._is_confirmed and witness.log_index <= store.index:
-            is_removed = witness.log_index <= store.extent.removed_up_to
-            if not is_removed and first_place_after(store.reader(), witness.log_index - 1) != witness:
-                raise self._deleted("the history does not confirm it")
+            if contradicted := is_contradicted(self._stored, store.reader().connection, store.extent):
+                raise UnfitIndexError("it belongs to another log")
+            if contradicted is not None:
+                self._unproven = None
             self._is_confirmed = True
         return self._is_confirmed
 
+    # Answering.
+
+    def answer(self, question: ReferenceQuery) -> object:
+        """Returns the answer that lookups.py names for this question, or None if `step` must run first."""
+        if isinstance(question, ConfirmReferences):
+            self._check(question)
+        if not self._confirm() or self._unproven is not None:
+            return None
+        if isinstance(question, FindReferences):
+            return self._find(question)
+        if self.store.index < question.wanted_index:
+            return None
+        if isinstance(question, FindCoverage):
+            return self._dated(self.coverage, 0, MAX_INTEGER)
+        if self.is_merging:
+            return None
+        if isinstance(question, ConfirmReferences):
+            if self._next_span() is not None:
+                return self._dated(self.coverage, question.wanted_index, question.paid_at)
+            self._coverage = self._dated(self._coverage, question.wanted_index, question.paid_at)
+            self._must_write |= self._coverage.holes != self._written.holes
+            return self._coverage
+        return self._waive(question) if isinstance(question, WaiveHoles) else self._export(question)
+
+    def _check(self, log: ConfirmReferences) -> None:
+        proof = self._unproven
+        if log.is_current and log.wanted_index < self._stored.witness.log_index and not self._confirm():
+            raise UnfitIndexError("it is ahead of the log")
+        if proof is not None and proof.holds(log.watermarks):
+            self._unproven = None
+        elif proof is not None and proof.log_index <= log.wanted_index:
+            raise UnfitIndexError("it belongs to another log")
+
+    def _find(self, question: FindReferences) -> KnownReferences | None:
+        missing = self._coverage.missing(question.now, question.waived_index)
+        searched_index = missing[0].after if missing else self._coverage.through
+        if searched_index < question.wanted_index and (not missing or self._next_span() is not None):
+            return None
+        entries: list[bytes | None] = [None] * len(question.names)
+        for salt in {self._stored.salt, *(other.salt for other in self._stored.other_salts)}:
+            keys = [key_of(salt, *name) for name in question.names]
+            for more in (map(self._waiting.get, keys), self._file.newest(keys)):
+                entries = [*map(_newer, entries, more, strict=True)]
+        found = [KnownReference(time_in(one), _decode_value(value_in(one))) if one else None for one in entries]
+        return KnownReferences(searched_index, bool(missing), found)
+
+    def _waive(self, question: WaiveHoles) -> bool | None:
+        self._coverage = self._coverage.with_waiver(question.spans, question.wanted_index, question.waived_index)
+        self._must_write |= self._written.waivers != self._coverage.waivers
+        return self._written.waivers == self._coverage.waivers or None
+
+    def _export(self, question: ExportReferences) -> ReferencePage | None:
+        if not question.first:
+            if (span := self._next_span()) is not None and span.after < question.wanted_index:
+                return None
+            if self._written.through < question.wanted_index or self._written.holes != self._coverage.holes:
+                self._must_write = True
+                return None
+        return page_of(self._file, question.first, replace(self._stored, coverage=self._written), self._file_id)
+
     # Reading the history.
 
-    def step(self) -> bool:
+    def step(self, *, may_write: bool = True) -> bool:
         """Does a short piece of work. Returns whether there was any."""
         if not self._confirm():
             return False
-        self._note_gaps()
-        if self._writing is None and (len(self._waiting) >= ENTRIES_PER_BATCH or self._has_new_hole):
-            self._has_new_hole = False
-            self._writing = self._write()
-        if self._writing is not None:
-            if next(self._writing, True):
-                self._writing = None
-        elif (span := self._next_span()) is not None:
+        if self._job is None and may_write and (self._must_write or len(self._waiting) >= ENTRIES_PER_BATCH):
+            self._job = self._write()
+        if self._job is not None:
+            job, self._job = self._job, None  # A step that fails ends the job.
+            if not next(job, True):
+                self._job = job
+        elif (span := self._next_span()) is not None and len(self._waiting) < _MOST_WAITING:
             self._read(span)
         else:
             return False
         return True
 
-    def secure(self, log_index: int) -> None:
-        """Writes the references up to this log index to the file, before retention removes them from the history."""
-        if self._stored.through < log_index and self._confirm():
-            while (self._writing is not None or self._through < log_index) and self.step():
-                pass
-            for _ in self._write():
-                pass
+    def secure(self, log_index: int, *, may_write: bool = True) -> None:
+        """Writes the references up to this log index to the file, before retention removes them from the history.
 
-    def _note_gaps(self) -> None:
-        """Notes a hole for each gap that the history has found in a part that was read. `step` stores it."""
-        for gap in self._store.extent.gaps:
-            new = without([gap], Span(self._through, max(self._through, gap.up_to)))
-            for hole in self._holes:
-                new = without(new, hole.span)
-            for span in new:
-                following = first_place_after(self._store.reader(), span.up_to)
-                time = following.timestamp if following else 0
-                if not 0 < time < self._keep_from():
-                    self._holes = tuple(sorted([*self._holes, _Hole(span, time)]))
-                    self._has_new_hole |= self._file is not None
+        Without `may_write`, it only reads them into memory.
+        """
+        if not self._confirm() or not self._is_unwritten(log_index):
+            return
+        while (span := self._next_span()) is not None and span.after < log_index and self.step(may_write=may_write):
+            pass
+        while self._job is not None:
+            self.step()
+        self._must_write |= self._is_unwritten(log_index)
+        if may_write and self._must_write:
+            for _ in self._write():
+                self._file.checkpoint()  # The disk may be nearly full.
+
+    def _is_unwritten(self, log_index: int) -> bool:
+        holes = (hole.span for hole in self._written.reaching(log_index).holes)
+        return bool(common(common(holes, [Span(0, log_index)]), parts_of(self.store.extent)))
+
+    def distrust(self, spans: Iterable[Span]) -> None:
+        """Makes holes of log indexes whose items the history has lacked without knowing it."""
+        self._job = None
+        self._coverage, self._written = self._coverage.with_holes(spans := [*spans]), self._written.with_holes(spans)
+        self._must_write = True
+        self._keep(replace(self._stored, coverage=self._stored.coverage.with_holes(spans)))
+
+    def unwritten_bytes(self) -> int:
+        """About the disk space that the next batch needs."""
+        unread = payments_after(self.store.reader(), self._coverage.through, self._keep_from())
+        sizes = (len(entry_of(bytes(12), 0, encode_plain(one.value))) for one in islice(unread, ENTRIES_PER_BATCH))
+        return (sum(map(len, self._waiting.values())) + sum(sizes)) * 8 // 5
 
     def _next_span(self) -> Span | None:
-        """The next log indexes to read: those of a hole that was filled, or else the newest."""
-        extent = self._store.extent
-        for hole, _ in self._holes:
-            part = extent.next_part(hole.after)
-            if (after := max(part.after, hole.after)) < (up_to := min(part.up_to, hole.up_to)):
-                return Span(after, up_to)
-        part = extent.next_part(self._through)
-        return Span(max(part.after, self._through), part.up_to) if self._through < part.up_to else None
+        """The next log indexes to read: those of a hole that the history has got, or else the newest."""
+        extent, coverage = self.store.extent, self._coverage
+        if coverage.holes and (filled := common((hole.span for hole in coverage.holes), parts_of(extent))):
+            return filled[0]
+        part = extent.next_part(coverage.through)
+        return Span(max(part.after, coverage.through), part.up_to) if coverage.through < part.up_to else None
 
     def _read(self, span: Span) -> None:
-        through, legs = span.up_to, list[Leg]()
-        for count, event in enumerate(self._events_after(span.after), 1):
-            if event.log_index > through:
+        through, salt = span.up_to, self._stored.salt
+        for count, payment in enumerate(payments_after(self.store.reader(), span.after, self._keep_from()), 1):
+            if payment.log_index > through:
                 break
-            if count >= _ITEMS_PER_STEP:
-                through = event.log_index
-            if isinstance(event, HoldEvent):
-                self._add(event.hold.account, event.hold.reference, event.timestamp, event.hold)
-            elif event.list_account is not None:
-                legs.append(Leg(event.op, event.account, event.asset, event.amount, event.to_account))
-                if event.leg == event.leg_count:
-                    self._add(event.list_account, event.reference, event.timestamp, terms_of_list(legs))
-                    legs = []
-            elif not event.captured:
-                terms = terms_of_transfer(event.op, event.asset, event.amount, event.to_account)
-                self._add(event.account, event.reference, event.timestamp, terms)
-        if span.after > self._through:
-            following = first_place_after(self._store.reader(), span.after)
-            self._holes += (_Hole(Span(self._through, span.after), following.timestamp if following else 0),)
-        read = Span(span.after, through)
-        self._holes = tuple(_Hole(rest, time) for hole, time in self._holes for rest in without([hole], read))
-        self._through = max(self._through, through)
+            if count >= _PAYMENTS_PER_STEP:
+                through = payment.log_index
+            self._add(key_of(salt, payment.account, payment.reference), payment.time, payment.value)
+            self._paid_index = max(self._paid_index, payment.log_index)
+        has_new_hole = span.after > self._coverage.through
+        self._coverage = self._coverage.with_read(Span(span.after, through))
+        if has_new_hole:
+            following = first_place_after(self.store.reader(), span.after)
+            self._coverage = self._dated(self._coverage, span.after, following.timestamp if following else MAX_INTEGER)
 
-    def _events_after(self, log_index: int) -> Iterator[TransferEvent | HoldEvent]:
-        question = Find("transfers", 0, from_time=max(0, self._keep_from()), cursor=(log_index + 1, 0))
-        for items in pieces_for(self._store.reader(), question):
-            for item in items:
-                if (decode := _DECODERS.get(kind_of(item))) is not None and (one := decode(item)).log_index > log_index:
-                    yield one
-
-    def _keep_from(self) -> int:
-        """The time before which no reference is needed. It changes once a day, so that few buckets need a cleaning."""
-        last = self._store.last_place()
-        return 0 if last is None else last.timestamp // DAY_NS * DAY_NS - TRANSFERS_KEPT_NS
-
-    def _add(self, account: str, reference: str, time: int, value: int | HoldRecord) -> None:
-        key = self._key(account, reference)
+    def _add(self, key: bytes, time: int, value: int | HoldRecord) -> None:
         entry = entry_of(key, time, encode_plain(value))
         self._waiting[key] = _newer(entry, self._waiting.get(key)) or entry
 
+    def _dated(self, coverage: Coverage, up_to: int, time: int) -> Coverage:
+        """Notes that no payment up to this log index is later than `time`, and what retention knows of the holes."""
+        coverage, removed = coverage.dated(up_to, time), self.store.last_removed()
+        return (coverage if removed is None else coverage.dated(*removed)).since(self._keep_from())
+
+    def _keep_from(self) -> int:
+        last = self.store.last_place()
+        if last is not None and last.timestamp // DAY_NS not in self._days:
+            self._days = newest_days(*self._days, *self.store.newest_days(KEPT_DAYS))
+        return keep_from(self._days)
+
+    # Writing the file.
+
     def _write(self) -> Iterator[None]:
         """Moves the waiting entries to the file, in short steps."""
-        store, keep_from = self._store, self._keep_from()
-        last = store.last_place()
-        witness = (last and first_place_after(store.reader(), last.log_index - 1)) or self._stored.witness
-        store.sync()  # The witness must not get lost with the power.
-        through = min(self._through, max(witness.log_index, store.extent.removed_up_to))
-        holes = tuple(hole for hole in self._holes if hole.span.after < through and not 0 < hole.time < keep_from)
-        with self._using_file() as file:
-            file.keep_note(encode_plain(msgspec.structs.replace(self._stored, witness=witness)))
-            yield from file.adding([*self._waiting.values()], keep_from)
-            self._stored = _Note(self._stored.salt, through, holes, witness)
-            file.keep_note(encode_plain(self._stored))
+        store, cutoff, stored = self.store, self._keep_from(), self._stored
+        last, proof = store.last_place(), next(store.read_proofs(), None)
+        witness = max(
+            (last and first_place_after(store.reader(), last.log_index - 1)) or stored.witness, stored.witness
+        )
+        proof = max(filter(None, (proof, stored.proof)), key=lambda one: one.log_index, default=None)
+        proof = self._unproven or (proof if proof and proof.log_index >= self._paid_index else None)
+        # A loss of power can take the entries after the witness from the log, and give their indexes to others.
+        sure_index = max(witness.log_index, store.extent.removed_up_to)
+        store.sync()
+        self._keep(replace(stored, witness=witness, proof=proof, days=self._days))
+        yield from self._file.adding([*self._waiting.values()], cutoff)
+        coverage = self._coverage = self._coverage.since(cutoff)
+        holes = tuple(
+            Hole(part, time) for span, time in coverage.holes for part in common([span], [Span(0, sure_index)])
+        )
+        others = tuple(other for other in stored.other_salts if any(part.time >= cutoff for part in other.parts))
+        sure = Coverage(min(coverage.through, sure_index), holes, coverage.waivers)
+        self._keep(replace(self._stored, coverage=sure, other_salts=others))
+        self._written, self._must_write = coverage, False
         self._waiting.clear()
+
+    def _keep(self, note: Note) -> None:
+        self._file.keep_note(encode_note(note))
+        self._stored = note
+
+    def merge(self, draft: Draft) -> bool:
+        """Has `step` merge this index into the copy of another one of this log, which then replaces its file.
+
+        Returns False if it cannot begin yet.
+        """
+        is_ready = self._job is None and self._confirm() and draft.note.witness.log_index <= self.store.index
+        if is_ready:
+            self._job = self._merging(draft, draft.note)
+            next(self._job)
+        return is_ready
+
+    def _merging(self, draft: Draft, theirs: Note) -> Iterator[None]:
+        self.is_merging = True
+        try:
+            yield
+            yield from self._write()
+            own, coverage = self._stored, self._coverage
+            days = newest_days(*own.days, *theirs.days)
+            lacking = theirs.coverage.reaching(coverage.through).since(keep_from(days)).holes
+            covered = outside([Span(0, coverage.through)], (hole.span for hole in coverage.holes))
+            only_here = tuple(Hole(part, time) for span, time in lacking for part in common([span], covered))
+            others = theirs.other_salts
+            if outside((part.span for part in only_here), parts_of(self.store.extent)):
+                if own.salt != theirs.salt:
+                    # The parts may have no later payment than the newest entry of the history.
+                    parts = tuple(Hole(span, min(time, own.witness.timestamp)) for span, time in only_here)
+                    others += (OtherSalt(own.salt, parts),)
+                others += own.other_salts
+                for buckets in self._file.pages():
+                    yield from draft.adding(buckets)
+                newer = max(own, theirs, key=lambda note: note.witness)
+            else:  # The history still has all that only this index has, so it is read again with the other salt.
+                coverage, newer = coverage.with_holes(part.span for part in only_here), theirs
+            merged = theirs.coverage.merged(coverage)
+            draft.finish(Note(theirs.salt, merged, newer.witness, newer.proof, days, others))
+            self._replace_file(draft.path)
+        finally:
+            self.is_merging = False
+            draft.discard()
+
+    def _replace_file(self, path: Path) -> None:
+        assert self._path is not None
+        self._file.close()
+        try:
+            delete_file(self._path, ("-wal", "-shm"))
+            path.replace(self._path)
+            sync_names(self._path.parent)
+        finally:
+            self._open()
 
 
 def _newer(one: bytes | None, other: bytes | None) -> bytes | None:
     return other if one is None or (other is not None and time_in(other) > time_in(one)) else one
-
-
-def delete_index(path: Path) -> None:
-    for name in (path.name, f"{path.name}-wal"):
-        with suppress(FileNotFoundError):
-            path.with_name(name).unlink()

@@ -18,11 +18,12 @@ from raftbook.records.history.lookups import (
     FindItems,
     FindLastTrades,
     FindLedger,
-    FindReferences,
     FindRoom,
     FindStretch,
     FindWindows,
+    ImportReferences,
     Query,
+    ReferenceQuery,
 )
 from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
@@ -36,7 +37,7 @@ from raftbook.records.history.store import Reader
 
 
 def answer(reader: Reader, question: Query) -> Steps[object]:
-    assert not isinstance(question, FindReferences), "the index of references answers it"
+    assert not isinstance(question, ReferenceQuery | ImportReferences), "the index of references answers it"
     match question:
         case Find():
             steps: Steps[object] = find_page(reader, question)

@@ -41,7 +41,11 @@ def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
 
 
 def first_place_after(reader: Reader, after: int) -> Place | None:
-    return next((place_of(items[0]) for items in _pieces_after(reader.connection, after)), None)
+    return first_place_in(reader.connection, after)
+
+
+def first_place_in(connection: Connection, after: int) -> Place | None:
+    return next((place_of(items[0]) for items in _pieces_after(connection, after)), None)
 
 
 def page_of_items(

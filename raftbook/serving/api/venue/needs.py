@@ -120,12 +120,13 @@ class NeedHandlers(Handlers):
         node_service, gaps, filling, fills_disk, payment_refusal = self._node_service, None, None, None, None
         if node_service.status().history_fault is None:
             # If the history is not ready, `gaps` stays None, which /v1/needs reports as unknown.
+            obstacle = asyncio.create_task(obstacle_to_payments(node_service, wait_s))
             with suppress(NotReadyError, BusyError):
                 extent = await self._reads.history.ask(FindExtent(), Extent, timeout_s=wait_s)
                 filling, fills_disk = await self._history_filling(wait_s)
                 # /v1/needs shows only the first gap. A second one only signals that there are more.
                 gaps = [(gap.after + 1, gap.up_to) for gap in extent.gaps[:2]]
-                payment_refusal = await obstacle_to_payments(node_service, wait_s)
+            payment_refusal = await obstacle
         status, tls = node_service.status(), node_service.tls
         reserve_bytes, prefers_trading = (
             node_service.config.limits.storage_reserve_bytes,

@@ -25,6 +25,8 @@ from raftbook.cluster.replication.network.messages import (
     Message,
     NodeReport,
     RawRunMessage,
+    ReferencesReply,
+    ReferencesRequest,
     Refusal,
     Release,
     RemainsPiece,
@@ -65,6 +67,8 @@ MESSAGES = st.one_of(
     ),
     st.builds(TransferRequest, POSITIVES, NATURALS, st.none() | NODE_IDS),
     st.builds(RemovalNotice, NATURALS, POSITIVES),
+    st.builds(ReferencesRequest, POSITIVES, NATURALS, st.binary()),
+    st.builds(ReferencesReply, POSITIVES, st.none() | st.binary()),
     st.builds(TransferReply, POSITIVES, st.none() | NODE_IDS, st.text(max_size=20)),
     st.builds(HandoverNotice, BYTES),
     st.builds(RemainsRequest, *[st.integers(0, 2**63 - 1)] * 3),
@@ -138,7 +142,7 @@ def test_a_message_with_an_invalid_origin_is_refused(origin: str) -> None:
 
 def test_message_tags_never_change() -> None:
     tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
-    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 29, 20]
+    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 20]
 
 
 @given(st.binary(max_size=200))

@@ -173,12 +173,32 @@ class TestBeyondTheTable:
         await post(http, "/v1/history/waive-references", {})
         assert (await post(http, "/v1/deposits", new))["status"] == "accepted"
 
+    async def test_a_waiver_is_refused_while_a_node_knows_all_references(self, service, http):
+        refused = await http.post("/v1/history/waive-references", json={})
+        assert_refused(refused, 400, "malformed")
+        assert "knows all payments" in refused.text
+        async with serve(NodeApp(service)) as url, open_stream(url) as stream:
+            await stream.say(request_id=1, op="waive_references")
+            assert "knows all payments" in (await stream.hear())["error"]["detail"]
+        assert not service.state.exchange.references.waived_index
+
+    async def test_a_repeat_that_leaves_the_table_on_its_way_is_a_duplicate(self, http):
+        names = [*(f"new{n}" for n in range(5)), *map(str, range(10, 15))]
+        batch = [{"op": "deposit", **ONE, "account": "cat", "reference": name} for name in names]
+        reports = await post(http, "/v1/commands", batch)
+        assert [(one["status"], "duplicate" in one) for one in reports] == [("accepted", at > 4) for at in range(10)]
+
+    async def test_a_repeat_counts_once_after_log_time_has_jumped(self, service, http):
+        service.pass_time(40 * DAY_NS)
+        assert [(await post(http, path, body)).get("duplicate") for path, body in self.OLD] == 4 * [True]
+        assert "duplicate" not in await post(http, "/v1/deposits", {**ONE, "reference": "new"})
+
     async def test_a_history_that_lags_puts_off_payments_and_no_orders(self, service, http, monkeypatch):
         async def late(*_, **__):
             raise NotReadyError("the history has not answered")
 
         monkeypatch.setattr(service.history, "ask", late)
-        assert_refused(await http.post("/v1/deposits", json={**ONE, "reference": "new"}), 429, "busy")
+        assert_refused(await http.post("/v1/deposits", json={**ONE, "reference": "new"}), 503, "not_caught_up")
         assert (await post(http, "/v1/orders", order()))["status"] == "accepted"
 
 
