@@ -74,9 +74,8 @@ def test_order_columns_are_recognised_under_various_names(text, more):
         "side,Order Quantity %,price\nsell,300,60",
         "side,qty,Market Price\nsell,300,60",
         "Side (counterparty),qty,price,time\nsell,300,60,0",
-        "side,qty,price,Ann's $desk!,x,x,\nsell,300,60,1,2,3,4",
+        "side,qty,price,Ann's $desk!,x,x,\nsell,300,60,a b,c d,e f,g h",
         "Action,Side,qty,price\nNEW,sell,300,60",
-        "order_id,price,quantity,is_buy,timestamp\n1,60,300,0,0",
         pytest.param(workbook({"A": [["Way", "How many", "price"], ["sell", 300, 60]]}), id="workbook"),
     ],
 )
@@ -84,7 +83,21 @@ def test_ambiguous_order_columns_are_refused_and_the_suggested_options_work(data
     assert pasted(orders, data) == [[SELL]]
 
 
-@pytest.mark.parametrize("text", ["SELL 300 60", "1,S,300,60", "Monday\nsell;300;60", "a|b|c\nsell|300|60"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "side,qty,price,Ticket\nsell,300,60,7001",
+        "order_id,price,quantity,is_buy,timestamp\n1,60,300,0,0",
+        "1,S,300,60",
+    ],
+)
+def test_advice_lists_the_columns_instead_of_skipping_one_with_numbers(text):
+    with pytest.raises(InvalidCommandError, match=r"the columns are 1 .*\(such as") as refusal:
+        orders(text)
+    assert "skip" not in str(refusal.value)
+
+
+@pytest.mark.parametrize("text", ["SELL 300 60", "Monday\nsell;300;60", "a|b|c\nsell|300|60"])
 def test_both_options_are_offered_if_price_and_quantity_could_be_swapped(text):
     assert pasted(orders, text) == [[SELL], [SELL | {"quantity": "60", "price": "300"}]]
 
@@ -265,7 +278,6 @@ def test_supply_is_read_as_sell_and_demand_as_buy():
 
 
 def test_id_columns_are_not_mistaken_for_amounts(prices):
-    assert pasted(orders, three("side,Lots,price,Ticket", "sell,300,60,700#")) == [[SELL] * 3]
     for text in (three("side,price,ID", "sell,60,7#"), three("side,qty,Seq", "sell,3,#"), three("", "700#,sell,60")):
         assert pasted(orders, text) == []
     assert pasted(prices, three("date,id,Worth", "2024-01-0#,7#,5")) == [[5, 5, 5]]
@@ -318,7 +330,7 @@ def test_integer_or_steadily_rising_kraken_prices_are_not_mistaken_for_ids(price
 @pytest.mark.parametrize("meters", [["1001", "1002", "1001"], ["1", "2", "1", "3"]])
 def test_an_unknown_column_of_repeating_numbers_is_suggested_as_the_account(meters):
     text = "meter,side,qty,price\n" + "".join(f"{meter},sell,300,60\n" for meter in meters)
-    assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters], [SELL] * len(meters)]
+    assert pasted(orders, text) == [[SELL | {"account": meter} for meter in meters]]
 
 
 def test_the_sandbox_refuses_a_playback_speed_of_zero():
@@ -498,7 +510,7 @@ def test_the_error_for_an_unknown_op_lists_only_trading_operations():
 def test_advice_never_mistakes_a_time_for_an_amount(name, cell):
     for known in ("qty", "price"):
         assert pasted(orders, f"side,{known},{name}\nsell,300,{cell}") == []
-    assert pasted(orders, f"side;price;Lots;{name}\nsell;60;300;{cell}")[-1] == [SELL]
+    assert pasted(orders, f"side;price;Lots;{name}\nsell;60;300;{cell}") == []
 
 
 def test_advice_on_a_price_file_never_mistakes_a_time_for_the_price(prices):

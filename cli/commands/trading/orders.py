@@ -24,7 +24,7 @@ from raftbook.vocabulary.types import OrderStatus, Side
 app = typer.Typer()
 
 WITH_FILE: Final = (
-    *("words", "file", "batch", "resume", "from_line", "sheet", "named", "allow_doubtful", "dry_run", "output"),
+    *("words", "file", "batch", "resume", "from_line", "sheet", "named", "op", "allow_doubtful", "dry_run", "output"),
     *Access._fields,
 )
 """Parameters of `submit` that go with --file."""
@@ -71,7 +71,7 @@ def submit(
     timeout_s: float = options.duration("--timeout", "How many seconds to wait for the result.", default=WAIT_S),
     dry_run: bool = options.flag("--dry-run", "Submit nothing. Estimate what would happen with the book as it is."),
     file: str | None = options.text(
-        "--file", "FILE", "Submit the orders in this JSON lines, CSV, Excel or FIX file. Use - for standard input."
+        "--file", "FILE", "Submit the orders or payments in this JSON, CSV, Excel or FIX file. - is standard input."
     ),
     batch: str | None = options.text(
         "--batch",
@@ -84,6 +84,9 @@ def submit(
     from_line: int = options.number("--from-line", "With --file: skip the lines before this one.", default=1),
     sheet: str | None = options.text("--sheet", "NAME", "With --file: the sheet of the workbook to read."),
     named: list[str] | None = options.text("--column", "FIELD=COLUMN", "Maps a field to a column, as in price=Bid."),
+    op: str | None = options.choice(
+        "--op", ["deposit", "withdraw", "transfer"], "With --file: all rows of the table are such payments."
+    ),
     allow_doubtful: bool = options.flag(
         "--allow-doubtful", "With --file: also send doubtful rows, such as those with an empty account or an old date."
     ),
@@ -111,7 +114,7 @@ def submit(
         from cli.extras.files.order_file import FileOptions
 
         _check_options_with_file(context)
-        given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful)
+        given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful, op)
         if dry_run:
             from cli.extras.files.dry_run import dry_run_file
 
@@ -121,10 +124,10 @@ def submit(
 
             submit_file(file, given, access=access, output=output)
         return
-    if batch is not None or resume or from_line > 1 or sheet is not None or named or allow_doubtful:
+    if batch is not None or resume or from_line > 1 or sheet is not None or named or op or allow_doubtful:
         raise WrongUsageError(
-            "--column, --batch, --resume, --from-line, --sheet and --allow-doubtful need --file; add a file, or leave "
-            "them out"
+            "--column, --op, --batch, --resume, --from-line, --sheet and --allow-doubtful need --file; add a file, or "
+            "leave them out"
         )
     has_amount = order["spend"] is not None or order["proceeds"] is not None
     for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):

@@ -18,10 +18,11 @@ from cli.common.access import Access, talk
 from cli.common.decimals import NodeDecimals
 from cli.common.dry_run import CAVEAT, OF_THE_LOG, DryRun, dry_run_of, in_words
 from cli.common.obstacles import check_cluster
-from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
+from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import OutputFormat, print_json, wants_table
 from cli.extras.files.bulk_submission import LostAnswers, commands_of, default_path, is_repeat, refusal
 from cli.extras.files.order_file import FileCommand, FileOptions, UnreadableLinesError
+from raftbook.basics.line_numbers import lines_named
 from raftbook.engine.adjustments import Adjustment
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import (
@@ -59,6 +60,7 @@ def dry_run_file(file: str, options: FileOptions, *, access: Access, output: Out
         tried = (_tried_here(dry_run, line.line, *one) for line, one in zip(lines, read, strict=True))
         caveat = f"this is an estimate at log index {dry_run.log_index}, {CAVEAT}"
     counts: Counter[str] = Counter()
+    warned: dict[str, list[int]] = {}
     outcome: Mapping[str, Any]
     for entry in entries:
         if isinstance(entry, FileCommand):
@@ -68,6 +70,10 @@ def dry_run_file(file: str, options: FileOptions, *, access: Access, output: Out
             outcome = entry
             counts["would be rejected"] += 1
         _print_line({"dry_run": True, **outcome}, output)
+        for warning in outcome.get("warning", "").splitlines():
+            warned.setdefault(warning, []).append(outcome["line"])
+    for warning, numbers in warned.items():
+        tell(f"{lines_named(numbers)}: warning: {warning}")
     outcomes = ", ".join(f"{count:,} {words}" for words, count in sorted(counts.items())) or "no commands"
     tell(f"{outcomes}; nothing was submitted; {caveat}")
     if counts["would be rejected"] or (counts[_REPEATED] and count is not None and not options.resume):
@@ -105,4 +111,3 @@ def _print_line(outcome: Mapping[str, Any], output: OutputFormat | None) -> None
         print(f"line {outcome['line']} {in_words(outcome)}")
     else:
         print_json(outcome)
-    tell_warning(outcome, outcome["line"])

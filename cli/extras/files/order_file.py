@@ -57,11 +57,17 @@ class FileOptions(NamedTuple):
     sheet: str | None = None
     columns: Sequence[str] = ()
     allow_doubtful: bool = False
+    op: str | None = None
 
     def reader(self, *, is_live: bool) -> OrderFileReader:
         today = datetime.now(UTC).date()
         return OrderFileReader(
-            is_live=is_live, sheet=self.sheet, columns=self.columns, today=today, allows_doubtful=self.allow_doubtful
+            is_live=is_live,
+            sheet=self.sheet,
+            columns=self.columns,
+            today=today,
+            allows_doubtful=self.allow_doubtful,
+            op=self.op,
         )
 
 

@@ -250,7 +250,10 @@ def _faults_of(order: NewOrder, *, is_contract: bool) -> Iterator[str]:
     elif order.order_type == OrderType.LIMIT and (order.stop_price, order.trailing_percent) != (None, None):
         field = "trailing_percent" if order.stop_price is None else "stop_price"
         wanted = "stop" if order.price is None else "stop_limit"
-        yield f"has a {field}, but its order_type is limit, the default; set order_type to {wanted}"
+        yield (
+            f"has a {field}, but its order_type is limit, the default; if that should trigger this order, set "
+            f"order_type to {wanted}; a stop-loss is another order, in a list with this one"
+        )
 
 
 def _of_lowered_entry(exchange: Exchange, command: ReplaceOrder, entry: OrderState | None) -> Iterator[str]:

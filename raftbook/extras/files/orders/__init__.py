@@ -10,7 +10,7 @@ reader recognises the format by the content, never by the file's name:
 |---|---|
 | packed and encoded | gzip; UTF-8 with or without a byte-order mark, UTF-16, Windows-1252 in tables |
 | JSON | one object per line, an array, or objects over several lines |
-| tables | a row of column names, then one order per row; with comma, semicolon, tab or `|`; Excel workbooks |
+| tables | column names, then one order or payment per row; with comma, semicolon, tab or `|`; Excel workbooks |
 | FIX logs | messages D, F and G |
 | recorded order flow | LOBSTER, Databento MBO, raftbook's own |
 

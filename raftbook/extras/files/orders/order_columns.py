@@ -18,6 +18,7 @@ from raftbook.extras.files.orders.columns import (
     options,
     plain_name,
     proposal,
+    sampled,
 )
 from raftbook.extras.files.orders.past import holds_times
 from raftbook.formats.json.typed.spellings import NUMBERS, column_named, field_named, is_word_of
@@ -57,6 +58,14 @@ _TERMS: Final = Words(
 )
 """Matches column names and cell values that may change how an order trades, such as `IOC` or `post only`."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
+_FOR_PAYMENTS: Final = "for payments, add --op with deposit, withdraw or transfer"
+_NUMBERS_LEFT: Final = (
+    "numbers may change an order, so name such a column with --column FIELD=NAME, or delete it if it is no part of one"
+)
+_BRACKET: Final = (
+    "a row is one order, and its stop price triggers that order; a take-profit or a stop-loss needs a bracket, as in "
+    "`raftbook submit buy 5 ACME @ 100 --take-profit 110 --stop-loss 95`, or a JSON line with the op new_list"
+)
 Obstacle = Callable[[Mapping[int, str]], str]
 """A function that tries to read the table with {column index: field}. It returns the first error, or ""."""
 
@@ -156,8 +165,12 @@ def advice(
     taken: Collection[str],
     obstacle: Obstacle,
     ways: str = "",
+    sample: Sequence[str] = (),
 ) -> str:
-    """Returns advice with `--column` options for the `unknown` columns. `ways` are those of `ways_to_side`."""
+    """Returns advice with `--column` options for the `unknown` columns. `ways` are those of `ways_to_side`.
+
+    It never proposes to skip a column of numbers, which may be a stop-loss. It then shows the row `sample`.
+    """
     parties = [at for at in unknown if WORDS.field_of(names[at]) == "account"]
     parties = [at for at in parties if holds("account", names[at], unknown[at])]
     parties = parties or [at for at in unknown if _PARTY.match(plain_name(names[at]))]
@@ -201,7 +214,11 @@ def advice(
             fields.setdefault(at, meant)
     for needed in (("side", "op"), ("quantity", "spend", "op")):
         if {*taken, *fields.values()}.isdisjoint(needed):
-            how = " with buy or sell in each row" + ways if "side" in needed else ", or name it with --column"
+            how = (
+                f" with buy or sell in each row{ways}; {_FOR_PAYMENTS}"
+                if "side" in needed
+                else ", or name it with --column"
+            )
             return f"no column holds the {needed[0]}; add one{how}"
     has_ops = "op" in (*taken, *fields.values())
     ids = [at for at in unknown if has_ops and "client_order_id" not in taken and plain_name(names[at]) == "id"]
@@ -211,33 +228,35 @@ def advice(
     fields |= dict.fromkeys(ids, "order_id")
     if not sums and {*taken, *fields.values()}.isdisjoint(("price", "spend", "stop_price", "order_type", "op")):
         return "no column holds the price; add one, with MKT for a market order, or name it with --column"
+    exits = f"{sampled(names, sample)}; {_BRACKET}"
     for field, places in ties.items():
         if places[1:] and not fields.keys() >= {*places}:  # Several columns fit equally well.
             choices = " or ".join(_with_values(names[at], unknown[at]) for at in places)
             # If all these columns affect trading, choosing one does not help: the others would still be refused.
             are_terms = all(_TERMS.field_of(names[at]) for at in places)
             how = f"join them into one column {field}" if are_terms else f"choose one with --column {field}=NAME"
-            return f"the {field} may be in {choices}; {how}"
+            return f"the {field} may be in {choices}; {how}" + f"; {exits}" * (field == "price")
     others = [(at, cells) for at, cells in unknown.items() if at not in fields]
     if terms := [_with_values(names[at] or at + 1, cells) for at, cells in others if _is_term(names[at], cells)]:
         return (
             f"{' and '.join(terms)} may change how an order trades; give each term in one column that raftbook knows, "
             "such as op, post_only, display_quantity, or time_in_force with ioc or fok; "
             "or delete a column that does not apply"
-        )
+        ) + f"; {exits}" * any(re.search("stop|profit|trail", plain_name(names[at])) for at, _ in others)
     sums = sums if {*taken}.isdisjoint(("price", "spend")) else []
-    how = _tried(names, unknown, fields, sums, obstacle)
+    how = _tried(names, unknown, fields, sums, obstacle, exits)
     accounts = [at for at in unknown if at not in fields and _may_hold_accounts(names[at], unknown[at])]
     if accounts and "account" not in (*taken, *fields.values()):
         accounts.sort(key=lambda at: ("name" not in plain_name(names[at]), is_number(unknown[at][0])))
         fields[accounts[0]] = "account"
         called = [repr(names[at] or at + 1) for at in accounts[:5]]
-        kept = _tried(names, unknown, fields, sums, obstacle)
+        kept = _tried(names, unknown, fields, sums, obstacle, exits)
         if kept.startswith(NOT_ENOUGH):  # The table can be read only if the account column is skipped.
             other = f"; correct column {called[0]}, or delete it if it holds no accounts"
         else:
             other = f"; otherwise, {how}"
-        return f"accounts seem to be in column {' or '.join(called)}; {kept}{other * (not how.startswith(NOT_ENOUGH))}"
+        has_other_way = not how.startswith((NOT_ENOUGH, _NUMBERS_LEFT))
+        return f"accounts seem to be in column {' or '.join(called)}; {kept}{other * has_other_way}"
     return how
 
 
@@ -247,9 +266,16 @@ def _tried(
     fields: dict[int, str],
     sums: list[int],
     obstacle: Obstacle,
+    exits: str,
 ) -> str:
-    """Returns advice to use `fields`, if every row can be read that way. `sums` are columns that look like totals."""
-    if sums and {*fields.values()}.isdisjoint(("price", "spend")):  # No price column: a "total" may be the price.
+    """Returns advice to use `fields`, if every row can be read that way. `sums` are columns that look like totals.
+
+    `exits` is the advice for a table with more numbers than an order has.
+    """
+    total = sums[:1] if {*fields.values()}.isdisjoint(("price", "spend")) else []  # It may be the price.
+    if any(at not in (*fields, *total) and all(map(is_number, filter(None, unknown[at]))) for at in unknown):
+        return f"{_NUMBERS_LEFT}; {exits}"
+    if total:
         priced = {at: fields.get(at, SKIP) for at in unknown} | {sums[0]: "price"}
         if fault := obstacle(priced):
             return f"{NOT_ENOUGH}: {fault}"

@@ -17,9 +17,10 @@ from raftbook.extras.files.orders.fix_log import FixLog, is_fix
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, JsonLines, Line, LineSplitter, objects_of
 from raftbook.extras.files.orders.lookalikes import lookalike_in_names
 from raftbook.extras.files.orders.market_data import refuse_binary, refuse_by_line, refuse_by_names
-from raftbook.extras.files.orders.order_columns import WORDS, field_for_option, fit
+from raftbook.extras.files.orders.order_columns import WITH_SIDE, WORDS, field_for_option, fit
 from raftbook.extras.files.orders.order_flow import flow_of
 from raftbook.extras.files.orders.own_orders import JsonOrders
+from raftbook.extras.files.orders.payments import FIELDS, ONLY_OF_PAYMENTS, PaymentTable, has_payments, payment_field
 from raftbook.extras.files.orders.rows import (
     MOST_ROWS_BEFORE_NAMES,
     Sheet,
@@ -63,6 +64,7 @@ class OrderFileReader:
         today: date | None = None,
         columns: Sequence[str] = (),
         allows_doubtful: bool = False,
+        op: str | None = None,
     ) -> None:
         """`defaults`: values for fields that the file lacks, such as the symbol of recorded order flow.
 
@@ -74,6 +76,7 @@ class OrderFileReader:
         `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table are doubtful.
         `columns`: texts such as quantity=Lots, which name the columns of a table, or the keys of flat JSON objects.
         `allows_doubtful`: a doubtful row of a table gets a warning, and is not an error.
+        `op`: the table has payments, all of this kind: deposit, withdraw or transfer.
         """
         self.notes: list[str] = []
         """Messages for the user about skipped or doubtful input. Complete after `finish`."""
@@ -83,8 +86,12 @@ class OrderFileReader:
         self._sheet = sheet
         self._today = today
         self._allows_doubtful = allows_doubtful
-        fields = "those of an order, such as symbol, side, quantity and price"
-        self._named = named_columns(columns, field_for_option, fields)
+        self._op, self._columns = op, columns
+        fields = "those of an order, such as symbol, side, quantity and price, or those of a payment"
+        self._named = named_columns(columns, lambda name: field_for_option(name) or payment_field(name), fields)
+        self._has_payments = op is not None or not ONLY_OF_PAYMENTS.isdisjoint(dict(self._named))
+        self._is_table = self._has_payments or bool(self._named)
+        """Whether the options are those of a table. JSON objects are then read as its rows."""
         self._unpacker = Unpacker()
         self._splitter = LineSplitter()
         self._begun = b""
@@ -141,8 +148,8 @@ class OrderFileReader:
             return []
         elif self._sheet is not None:
             raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out --sheet")
-        elif self._named and (self._format is not None or _ARRAY_OF_ARRAYS.match(self._begun)):
-            raise InvalidCommandError("this is neither a table nor a list of JSON objects; leave out --column")
+        elif self._is_table and (self._format is not None or _ARRAY_OF_ARRAYS.match(self._begun)):
+            raise InvalidCommandError("this is neither a table nor a list of JSON objects; leave out --column and --op")
         text, self._begun = self._begun, b""
         return self._take(text)
 
@@ -172,14 +179,14 @@ class OrderFileReader:
         values = sum(len(row) >= _FEWEST_CELLS and any(map(is_number, row)) for row in rows)
         has_sides = any(WORDS.field_of(cell) == "side" or is_word_of("side", cell) for row in rows for cell in row)
         has_names = any(len(row) >= _FEWEST_CELLS and not any(map(is_number, row)) for row in rows)
-        for line in () if self._named else lines:  # A large file of market data is refused before it is read.
+        for line in () if self._is_table else lines:  # A large file of market data is refused before it is read.
             may_have_sides = has_sides and not line.startswith(b"[")
             refuse_by_line(line[:MAX_LINE_BYTES], may_have_sides=may_have_sides, has_names=has_names)
-        if self._is_live and not self._named and (3 * values < len(rows) or not values or lines[0].startswith(b"[")):
+        if self._is_live and not self._is_table and (3 * values < len(rows) or not values or lines[0].startswith(b"[")):
             self._format = JsonOrders()
             return True
         if self._is_live and not is_all:  # A pipe may never end, so unknown columns are refused at once.
-            self._table(self._begun.rpartition(b"\n")[0], [])
+            self._lines_of(self._sheet_of(self._begun.rpartition(b"\n")[0], []), [])
         self._whole = bytearray()
         return True
 
@@ -187,7 +194,7 @@ class OrderFileReader:
         """Whether the first line begins a JSON array or a JSON object that spans several lines."""
         if not first.startswith(b"{"):
             return _ARRAY.match(first) is not None and not (self._is_live and first == b"[]")
-        if self._named:
+        if self._is_table:
             return flow_of(first, [], self._defaults) is None
         # On a pipe, report a truncated line as an error at once. Wait only if the line clearly continues.
         return first.endswith((b"{", b"[", b",", b":")) if self._is_live else not _is_whole_object(first)
@@ -200,14 +207,14 @@ class OrderFileReader:
         if first.startswith(b"{") or _ARRAY.match(first):
             if not (objects := list(objects_of(text))):
                 self.notes.append("the array is empty; it has no orders")
-            elif self._named:
-                return self._table(sheet_of_objects(objects, self.notes), self.notes).lines()
+            elif self._is_table:
+                return self._lines_of(sheet_of_objects(objects, self.notes), self.notes)
             elif objects[0].text is None and len(objects) == 1:  # Such as a large order book.
                 _refuse_market_data(text)
             else:
                 self._check_objects(objects)
             return chain.from_iterable(map(JsonOrders().take, objects))
-        return self._table(text, self.notes).lines()
+        return self._lines_of(self._sheet_of(text, self.notes), self.notes)
 
     def _check_objects(self, objects: list[Line]) -> None:
         """Refuses market data. If most of the first objects are not commands, suggests `--column` options."""
@@ -228,15 +235,23 @@ class OrderFileReader:
         if advice:
             self.notes.append(f"to read the JSON as a table (objects checked: {len(objects):,}): {advice}")
 
-    def _table(self, text: bytes | Sheet, notes: list[str], *, is_trial: bool = False) -> Table:
-        if isinstance(text, Sheet):
-            sheet = text
-        elif may_be_workbook(text):
-            from raftbook.extras.files.orders.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
+    def _sheet_of(self, text: bytes, notes: list[str]) -> Sheet:
+        if not may_be_workbook(text):
+            return sheet_of_text(text, lambda cells: fit(cells, self._named), " ")
+        from raftbook.extras.files.orders.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
 
-            sheet = sheet_of_workbook(text, notes, self._sheet, self._named)
-        else:
-            sheet = sheet_of_text(text, lambda cells: fit(cells, self._named), " ")
+        return sheet_of_workbook(text, notes, self._sheet, self._named)
+
+    def _lines_of(self, sheet: Sheet, notes: list[str]) -> Iterable[Line]:
+        """Reads a table of orders or of payments. Raises InvalidCommandError at once if its columns do not fit."""
+        as_order = dict(self._named).keys() & {"symbol", "side", "price", *WITH_SIDE}
+        if not (self._has_payments or (has_payments(sheet) and not as_order)):
+            return self._table(sheet, notes).lines()
+        named = named_columns(self._columns, payment_field, ", ".join(FIELDS))
+        lines = PaymentTable(sheet, notes, named, self._op).lines()
+        return _all_or_none(lines) if self._is_live else lines
+
+    def _table(self, sheet: Sheet, notes: list[str], *, is_trial: bool = False) -> Table:
         table = partial(Table, sheet, defaults=self._defaults, today=self._today, is_replay=self._is_replay)
 
         def obstacle(fields: Mapping[int, str]) -> str:
@@ -251,6 +266,14 @@ class OrderFileReader:
         except InvalidCommandError as error:
             cause = lookalike_in_names([row.cells for row in sheet.top()], fit)
             raise InvalidCommandError(f"{error}{cause}") from error
+
+
+def _all_or_none(lines: Iterable[Line]) -> Iterator[Line]:
+    """Raises for the first unreadable line, before it yields any. From a pipe, the other lines would be sent."""
+    checked = list(lines)
+    if faulty := next((line for line in checked if line.text is None), None):
+        raise InvalidCommandError(_fault_of(faulty))
+    yield from checked
 
 
 def _fault_of(line: Line) -> str:

@@ -27,6 +27,10 @@ MOST_ROWS_BEFORE_NAMES: Final = 50
 _LETTERS: Final = 26
 ERROR_TEXT: Final = re.compile(r"#(N/A|NV|N/D|[A-Z/0]+[!?]|#+)|Err:[0-9]{3}")
 """What spreadsheets show in a cell with an error, or in one that is too narrow."""
+PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", "notes", "remark", "remarks"})
+TOTALS: Final = ("total", "sum", "subtotal", "grand total")
+LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
+"""Matches what programs write for a missing value (`NaN`) or a rounded long number (`1.2E+15`)."""
 
 
 class Row(NamedTuple):
@@ -109,6 +113,14 @@ def cell_name(place: int, number: int) -> str:
 
 def error_fault(text: str) -> str:
     return f"holds the error {text}; correct it"
+
+
+def fault_of_cell(row: Row, place: int, *, is_exact: bool) -> str | None:
+    """Says why a cell cannot be read, or returns None. With `is_exact`, it must also show what it holds."""
+    written = row.cells[place] if place < len(row.cells) else ""
+    if is_exact and place in row.shown:
+        return f"shows {row.shown[place]}, but holds the number {written}; format it as text, and type it again"
+    return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
 
 
 def skipped(numbers: Sequence[int], why: str) -> list[str]:

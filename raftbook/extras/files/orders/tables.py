@@ -40,12 +40,14 @@ from raftbook.extras.files.orders.other_engines import is_comment, read_type
 from raftbook.extras.files.orders.own_orders import CHANGES, IDS, OwnOrders
 from raftbook.extras.files.orders.past import COLUMNS_OF_RECORDS, ENDED, WAITING, is_old, nanoseconds
 from raftbook.extras.files.orders.rows import (
-    ERROR_TEXT,
+    LOST_NAME,
+    PROSE,
+    TOTALS,
     Row,
     Sheet,
     below_titles,
     cell_name,
-    error_fault,
+    fault_of_cell,
     no_names,
     skipped,
 )
@@ -61,15 +63,11 @@ _STATE_OF_ORDER: Final = frozenset({"filledquantity", "leavesquantity", "visible
 """Columns in which `raftbook orders -o csv` shows the state of an order. A new order has none of them."""
 _TIMES: Final = frozenset({"date", "time", "datetime"})
 _CLOCKS: Final = ("timestamp", "ts")
-_PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", "notes", "remark", "remarks"})
-_WITHOUT_MEANING: Final = _TIMES | _PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
+_WITHOUT_MEANING: Final = _TIMES | PROSE | _STATE_OF_ORDER | {"exch", "exchange", "currency", "sectype", "baskettag"}
 """Columns that match no field of a command. They are skipped."""
 _OF_LISTS: Final = frozenset({"listid", "clientlistid", "listtype"})
 _NO_NAMES: Final = "there is no row with the column names"
 _DOUBTFUL_AGE_DAYS: Final = 7
-_TOTALS: Final = ("total", "sum", "subtotal", "grand total")
-_LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
-"""Matches what programs write for a missing value (`NaN`) or a rounded long number (`1.2E+15`)."""
 
 
 class Table:
@@ -127,7 +125,7 @@ class Table:
         self._add_other_columns(dict(named))
         self._units = self._find_units()
         numbers = [place for place, field in self._columns.items() if field in NUMBERS]
-        self._splits = SplitNumbers(len(self._names), numbers, self._places(*_PROSE))
+        self._splits = SplitNumbers(len(self._names), numbers, self._places(*PROSE))
         self._marks = self._survey()
         self._marks_of_file = frozenset[str]().union(*self._marks.values())
         self._skip_labels()
@@ -274,7 +272,7 @@ class Table:
             yield "no account", f"the account is empty, which means the account {default!r}"
         if row.cell(0).startswith("# "):
             yield "comment", "the row begins with #, so it may be a comment"
-        if _LOST_NAME.fullmatch(account):
+        if LOST_NAME.fullmatch(account):
             yield "account", f"the account {account!r} looks like a lost value"
         if self._times and (old := self._old_date(row, _DOUBTFUL_AGE_DAYS)):
             yield "date", _in_the_past(old)
@@ -314,7 +312,7 @@ class Table:
     def _is_total(self, row: Row) -> bool:
         """Whether the row is a total, such as `Sum`. A row with a side is an order, even if its symbol is SUM."""
         first = next((cell for cell in row.cells if cell), "")
-        is_named = first.casefold().rstrip(":") in _TOTALS
+        is_named = first.casefold().rstrip(":") in TOTALS
         return is_named and all(row.cell(place) in ("", first) for place in self._sides)
 
     def _find_names(self, named: Named) -> tuple[int, list[str]]:
@@ -403,7 +401,10 @@ class Table:
             causes = [f"two columns hold the {field}" for field in sorted(repeated - {*closed})] or [cause]
             if is_in_doubt:
                 causes = [TRADES_OR_ORDERS, f"as orders, it has the {cause}"]
-            how = advice(names, unknown, {*columns.values(), *closed}, self._obstacle, self._ways_to_side(unknown))
+            sample = next(self._orders()).cells
+            how = advice(
+                names, unknown, {*columns.values(), *closed}, self._obstacle, self._ways_to_side(unknown), sample
+            )
             raise InvalidCommandError("; ".join([*causes, *read_as(names, found), how]))
         if not self._sides and any(self._orders()):
             raise InvalidCommandError(advice(names, {}, (), self._obstacle, self._ways_to_side({})))
@@ -596,12 +597,10 @@ def _refusal_of_records(evidence: str, names: list[str], *, can_replay: bool = F
 
 
 def _fault(row: Row, place: int, field: str) -> str | None:
-    written = row.cells[place] if place < len(row.cells) else ""
-    if place in row.shown and field in ("account", "symbol"):
-        return f"shows {row.shown[place]}, but holds the number {written}; format it as text, and type it again"
     if place in row.unclear_percents and field.endswith("percent"):
+        written = row.cells[place]
         return f"holds {written} and shows a %, but is not formatted as a percentage; type it again, such as 5 for 5%"
-    return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
+    return fault_of_cell(row, place, is_exact=field in ("account", "symbol"))
 
 
 def _typed(field: str, text: str) -> object:

@@ -20,6 +20,7 @@ from raftbook.extras.files.orders.columns import Named
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
 from raftbook.extras.files.orders.market_data import has_sides, refuse_binary, refuse_by_cells, refuse_by_line
 from raftbook.extras.files.orders.order_columns import usual_names
+from raftbook.extras.files.orders.payments import has_payments
 from raftbook.extras.files.orders.rows import Row, Sheet, skipped
 from raftbook.extras.files.orders.unpacking import ZIP
 from raftbook.extras.files.orders.unseen import (
@@ -196,9 +197,9 @@ def _sheet_with_orders(visible: dict[str, Sheet], active: Callable[[], str], all
 
 
 def _has_orders(sheet: Sheet) -> bool:
-    """Whether the sheet has orders. A list of positions or prices has symbols and numbers too, but no side."""
+    """Whether the sheet has orders or payments. A list of positions or prices has symbols too, but no side."""
     names = sheet.names()
-    return names is not None and usual_names(names.cells) > 0 and has_sides(names.cells)
+    return has_payments(sheet) or (names is not None and usual_names(names.cells) > 0 and has_sides(names.cells))
 
 
 def _sheet(cells: _Cells, unseen: Unseen) -> Sheet:

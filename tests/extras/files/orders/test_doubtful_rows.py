@@ -135,5 +135,7 @@ def test_a_side_that_is_a_sign_or_a_flag_is_read_with_the_proposed_option(text):
 
 def test_a_list_of_numbers_with_column_names_is_refused_for_its_missing_side():
     reader = OrderFileReader()
-    with pytest.raises(InvalidCommandError, match=r"no column holds the side; add one with buy or sell in each row$"):
+    with pytest.raises(
+        InvalidCommandError, match=r"no column holds the side; add one with buy or sell in each row; for payments"
+    ):
         reader.feed(b"Lots,Price,Player\n4,7,1\n3,9,2\n") + reader.finish()

@@ -148,7 +148,7 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
     cases = [
         (
             linked("b", "oco", limit("sell", "40"), untyped),
-            "order 2 has a stop_price, but its order_type is limit, the default; set order_type to stop",
+            "order 2 has a stop_price, but its order_type is limit, the default; if that should trigger this order",
         ),
         (new("rich", limit("sell", "20", trailing_percent="1")), "set order_type to stop_limit"),
         (new("rich", {"side": "sell", "spend": "5", **by_amount}), "use proceeds"),

@@ -1,0 +1,180 @@
+"""Reads a table of deposits, withdrawals and transfers. It guesses no column, `op`, payer or reference."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from decimal import Decimal
+from itertools import takewhile
+from typing import Final
+
+import msgspec
+
+from raftbook.errors import InvalidCommandError
+from raftbook.extras.files.orders.columns import SKIP, Named, given_names, places_named, plain_name, sampled
+from raftbook.extras.files.orders.lines import Line
+from raftbook.extras.files.orders.rows import LOST_NAME, PROSE, TOTALS, Row, Sheet, cell_name, fault_of_cell, skipped
+from raftbook.extras.files.orders.split_numbers import SplitNumbers
+from raftbook.formats.json.typed.spellings import field_named, value_of
+from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, shown_mark
+from raftbook.formats.json.typed.units import split_name
+
+OPS: Final = ("deposit", "withdraw", "transfer")
+FIELDS: Final = ("op", "account", "to_account", "asset", "amount", "reference")
+ONLY_OF_PAYMENTS: Final = frozenset({"to_account", "asset", "reference"})
+_BY_NAME: Final = {plain_name(field): field for field in FIELDS}
+_OF_EXPORTS: Final = ({"logindex"}, {"capturedamount"}, {"held", "free"})
+_EXPONENT: Final = re.compile(r"[0-9]+([.,][0-9]+)?[eE][+-][0-9]+")
+_EXACT_DIGITS: Final = 15
+_EXPECTED_OP: Final = "deposit, withdraw or transfer"
+
+
+def payment_field(name: str) -> str | None:
+    """Returns the field that has this name, as in `To account` or `Amount (EUR)`."""
+    return _BY_NAME.get(plain_name(name)) or ("amount" if plain_name(split_name(name)[0]) == "amount" else None)
+
+
+def has_payments(sheet: Sheet) -> bool:
+    """Whether the column names are those of payments, and not of orders."""
+    names = header.cells if (header := payment_names(sheet)) else []
+    fields = {*map(payment_field, names)} - {None}
+    is_of_orders = any(field_named(name) in ("side", "price") for name in names)
+    return len(fields) > 1 and not is_of_orders and not fields.isdisjoint(ONLY_OF_PAYMENTS)
+
+
+def payment_names(sheet: Sheet, named: Named = ()) -> Row | None:
+    """Returns the row that best fits as the column names of payments, or None."""
+
+    def fit(row: Row) -> int:
+        return given_names(row.cells, named) + len({*map(payment_field, row.cells)} - {None})
+
+    best = max(sheet.top(), key=fit, default=None)
+    return best if best is not None and fit(best) else None
+
+
+class PaymentTable:
+    """Turns the rows below the column names into payments. `op` is that of all rows, if the user gave one.
+
+    Raises InvalidCommandError if the table as a whole cannot be read. Skipped rows and columns go to `notes`.
+    """
+
+    def __init__(self, sheet: Sheet, notes: list[str], named: Named, op: str | None) -> None:
+        if (header := payment_names(sheet, named)) is None:
+            raise InvalidCommandError(f"there is no row with the column names; add one, such as {','.join(FIELDS)}")
+        self._sheet, self._header, self._op = sheet, header, op
+        if any(sign <= {*map(plain_name, header.cells)} for sign in _OF_EXPORTS):
+            raise InvalidCommandError(
+                "this file is an export of raftbook, so its money has moved already; to pay again, copy only the "
+                "columns of the payments into a new table, with new references"
+            )
+        titles = takewhile(lambda row: row != header, sheet.rows())
+        notes += skipped([row.number for row in titles], "before the column names")
+        given = places_named(header.cells, named)
+        own = {at: field for at, name in enumerate(header.cells) if (field := payment_field(name)) and at not in given}
+        own = {at: field for at, field in own.items() if field not in dict(named)}
+        self._places = {field: at for at, field in (own | given).items() if field != SKIP}
+        rows = [row for row in sheet.rows() if row.number > header.number]
+        notes += skipped([row.number for row in rows if self._is_total(row)], "a total")
+        self._rows = [row for row in rows if not self._is_total(row)]
+        prose = [at for at, name in enumerate(header.cells) if plain_name(name) in PROSE and at not in given]
+        notes += [f"column {header.cells[at]!r} skipped: a payment has no such field" for at in prose]
+        self._check_columns({*self._places.values(), *given, *prose})
+        amounts = self._places["amount"]
+        self._marks = {shown_mark(row.cell(amounts)) for row in self._rows if amounts not in row.numbers} - {""}
+        self._unit = split_name(header.cells[amounts])[1]
+        self._splits = SplitNumbers(len(header.cells), [amounts], prose)
+        for row in self._rows:
+            self._splits.learn(row)
+
+    def _is_total(self, row: Row) -> bool:
+        has_reference = "reference" in self._places and row.cell(self._places["reference"])
+        return not has_reference and next(filter(None, row.cells), "").casefold().rstrip(":") in TOTALS
+
+    def _check_columns(self, known: set[int]) -> None:
+        names = self._header.cells
+        if not self._rows:
+            raise InvalidCommandError("the file has column names, but no payments")
+        columns = sampled(names, self._rows[0].cells)
+        if missing := [field for field in ("account", "asset", "amount", "reference") if field not in self._places]:
+            how = " ".join(f"--column {field}=NAME" for field in missing)
+            raise InvalidCommandError(
+                f"no column holds the {' or the '.join(missing)}; add it, or name it with {how}; {columns}"
+            )
+        if self._op is None and "op" not in self._places:
+            raise InvalidCommandError(f"no column says what the rows do; add --op with {_EXPECTED_OP}, or a column op")
+        if others := [at for at in range(len(names)) if at not in known and any(row.cell(at) for row in self._rows)]:
+            called = " or ".join(repr(names[at] or at + 1) for at in others)
+            raise InvalidCommandError(
+                f"a payment has no place for {called}; give --column FIELD=NAME with one of {', '.join(FIELDS)}, or "
+                f"--column {SKIP}=NAME if it changes no payment; {columns}"
+            )
+
+    def lines(self) -> Iterator[Line]:
+        first_lines: dict[tuple[str, str], int] = {}
+        for row in self._rows:
+            try:
+                fields = self._fields(row)
+            except InvalidCommandError as error:
+                yield Line(row.number, None, str(error))
+                continue
+            account, reference = fields["account"], fields["reference"]
+            if (first := first_lines.setdefault((account, reference), row.number)) == row.number:
+                yield Line(row.number, msgspec.json.encode(fields))
+            else:
+                fault = f"line {first} has the reference {reference} for {account} too, and only one would be paid"
+                yield Line(row.number, None, f"{fault}; give each payment its own reference")
+
+    def _fields(self, row: Row) -> dict[str, str]:
+        if any(row.cells[len(self._header.cells) :]):
+            raise InvalidCommandError(
+                f"the row has too many cells; put a value in quotes if it has a {self._sheet.delimiter!r}"
+            )
+        if self._sheet.delimiter == " " and len(row.cells) < len(self._header.cells):
+            raise InvalidCommandError("the row lacks a cell, and blanks do not show which; use commas between cells")
+        if row.text and (split := self._splits.of(row)):
+            raise InvalidCommandError(f"{split.text} can be one number or two cells; put each amount in quotes")
+        fields = {}
+        for field, at in self._places.items():
+            text = row.cell(at)
+            if fault := fault_of_cell(row, at, is_exact=True) or self._rounding(row, at):
+                raise InvalidCommandError(
+                    f"cell {cell_name(at, row.number)} (column {self._header.cells[at]!r}) {fault}"
+                )
+            if LOST_NAME.fullmatch(text) or not (text or field in ("op", "to_account")):
+                raise InvalidCommandError(
+                    f"{field}: {f'{text!r} means a missing value' if text else 'missing'}; fill it in"
+                )
+            if text:
+                fields[field] = self._amount(text) if field == "amount" else text
+        op = fields.pop("op", self._op or "").casefold()
+        if op not in OPS or self._op not in (None, op):
+            expected = _EXPECTED_OP if self._op is None else f"{self._op}, as --op says"
+            raise InvalidCommandError(f"op: {repr(op[:40]) if op else 'missing'}; expected {expected}")
+        return {"op": op, **fields}
+
+    def _rounding(self, row: Row, at: int) -> str | None:
+        """Says why a spreadsheet may have changed the digits of this cell, or returns None."""
+        text = row.cell(at)
+        if at in row.numbers:
+            is_rounded = (
+                is_number(text) and len(f"{Decimal(text).normalize():f}".replace(".", "").lstrip("-0")) > _EXACT_DIGITS
+            )
+        else:
+            is_rounded = not self._sheet.is_json and _EXPONENT.fullmatch(text) is not None
+        advice = (
+            "format the column as text, and enter it again"
+            if at != self._places["amount"]
+            else "write it as text, with all its digits"
+        )
+        return f"holds {text}, which a spreadsheet may have rounded; {advice}" if is_rounded else None
+
+    def _amount(self, text: str) -> str:
+        """Reads an amount. Only its own column can decide between two readings, or later the decimals of its asset."""
+        mark = next(iter(self._marks)) if len(self._marks) == 1 else ""
+        if self._sheet.is_json and "," not in text:
+            mark = "."
+        is_for_the_asset = self._sheet.delimiter == "," and "," in text and text[-1].isdecimal() and not self._marks
+        if (doubt := doubt_about(text)) and not (mark or is_for_the_asset):
+            raise InvalidCommandError(f"amount: {doubt}")
+        number = value_of("spend", text, mark)
+        return f"{number} {self._unit}" if self._unit and is_number(text) else number

@@ -1,0 +1,126 @@
+"""Tables of deposits, withdrawals and transfers."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from typer.testing import CliRunner
+
+from cli.main import app
+from raftbook.errors import InvalidCommandError
+from raftbook.formats.order_files import OrderFileReader
+from tests.cli.served_node import served_node
+from tests.extras.files.orders.made_workbooks import workbook
+
+NAMES = "op,account,asset,amount,reference\n"
+OPENING = {"op": "deposit", "account": "ann", "asset": "EUR", "amount": "1250.50", "reference": "opening"}
+
+
+def read(data, **options):
+    """Returns each line's command or fault, or the error for the whole file."""
+    reader = OrderFileReader(**options)
+    try:
+        lines = [*reader.feed(data if isinstance(data, bytes) else data.encode()), *reader.finish()]
+    except InvalidCommandError as error:
+        return str(error)
+    return [json.loads(line.text) if line.text else line.fault for line in lines]
+
+
+@pytest.mark.parametrize(
+    ("data", "options"),
+    [
+        (NAMES + "Deposit,ann,EUR,1250.50,opening\n", {}),
+        (
+            "Opening balances\nAccount;Asset;Amount;Reference;Note\nann;EUR;1.250,50;opening;hi\nTotal;;1.250,50;\n",
+            {"op": "deposit"},
+        ),
+        ("account\tasset\tamount\treference\r\nann\tEUR\t1,250.50\topening\r\n".encode("utf-16"), {"op": "deposit"}),
+        (
+            "Kunde;Währung;Betrag;Beleg\nann;EUR;1250,50;opening\n",
+            {"op": "deposit", "columns": ["account=Kunde", "asset=Währung", "amount=Betrag", "reference=4"]},
+        ),
+        ('[{"account": "ann", "asset": "EUR", "amount": 1250.50, "reference": "opening"}]', {"op": "deposit"}),
+    ],
+)
+def test_every_kind_of_table_gives_the_same_payment(data, options):
+    assert read(data, **options) == [OPENING]
+
+
+def test_a_table_may_mix_the_kinds_of_payments():
+    rows = "withdraw,ann,,EUR,1,a\ntransfer,ann,bob,EUR,2,b\ndeposit,bob,,EUR,3,a\n"
+    found = read("op,account,to_account,asset,amount,reference\n" + rows)
+    assert [(one["op"], one.get("to_account")) for one in found] == [
+        ("withdraw", None),
+        ("transfer", "bob"),
+        ("deposit", None),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("data", "options", "words"),
+    [
+        ("account,asset,amount,reference\nann,EUR,5,r\n", {}, "add --op"),
+        ("to_account,asset,amount,reference\nann,EUR,5,r\n", {"op": "transfer"}, "no column holds the account"),
+        ("account,asset,amount\nann,EUR,5\n", {"op": "deposit"}, "no column holds the reference"),
+        ("account,asset,amount,reference,fee\nann,EUR,5,r,1\n", {"op": "deposit"}, "no place for 'fee'"),
+        ("Kunde,Betrag,Beleg\nann,5,r\n", {}, "for payments, add --op"),
+        (NAMES + "deposit,,EUR,5,r\n", {}, "account: missing"),
+        (NAMES + "deposit,ann,EUR,5,nan\n", {}, "means a missing value"),
+        (NAMES + ",ann,EUR,5,r\n", {}, "op: missing"),
+        (NAMES + "withdraw,ann,EUR,5,r\n", {"op": "deposit"}, "expected deposit, as --op says"),
+        (NAMES + "deposit,ann,EUR,5,r\nwithdraw,ann,EUR,6,r\n", {}, "line 2 has the reference r for ann too"),
+        (NAMES + "deposit,ann,EUR,5,1.23457E+15\n", {}, "may have rounded"),
+        (NAMES + "deposit,ann,EUR,1.2E+07,r\n", {}, "may have rounded"),
+        (NAMES + "deposit,ann,EUR,1.500,r\n", {}, "can mean 1500 or 1.5"),
+        ("op,account,asset,reference,amount,note\ndeposit,ann,EUR,r,1,500\n", {}, "one number or two cells"),
+    ],
+)
+def test_nothing_is_guessed(data, options, words):
+    assert words in str(read(data, **options))
+
+
+@pytest.mark.parametrize(
+    ("reference", "is_refused"), [(123456789012345, False), (1234567890123450, True), ("1234567890123456", False)]
+)
+def test_a_numeric_cell_may_have_15_digits(reference, is_refused):
+    (found,) = read(
+        workbook(
+            {"Notes": [["hello"]], "Paid": [NAMES.strip().split(","), ["deposit", "ann", "EUR", 0.00001, reference]]}
+        )
+    )
+    assert "may have rounded" in found if is_refused else found["reference"] == str(reference)
+
+
+def test_a_faulty_table_from_a_pipe_is_refused_as_a_whole():
+    assert "line 3" in read(NAMES + "deposit,ann,EUR,5,r\ndeposit,ann,EUR,6,r\n", is_live=True)
+
+
+def test_a_file_is_paid_once_and_its_export_is_refused(tmp_path):
+    def run(*words):
+        return CliRunner().invoke(app, [*map(str, words), "--url", url])
+
+    file = tmp_path / "opening.csv"
+    file.write_text("account,asset,amount,reference\n" + "".join(f'm{n},EUR,"1,500",opening\n' for n in range(9)))
+    with served_node({"op": "add_asset", "asset": "EUR", "decimals": 2}) as url:
+        tried = run("submit", "--file", file, "--op", "deposit", "--dry-run").stderr
+        assert tried.count("warning") == 1
+        assert "9 accepted" in run("submit", "--file", file, "--op", "deposit").stderr
+        assert "9 duplicate" in run("submit", "--file", file, "--op", "deposit").stderr
+        assert run("balances", "-o", "csv").stdout.count(",1500.00,0.00") == 9
+        for export in (("history", "export", "--what", "transfers"), ("balances", "-o", "csv")):
+            file.write_text(run(*export).stdout)
+            assert "an export of raftbook" in run("submit", "--file", file, "--column", "skip=1").stderr
+
+
+@pytest.mark.parametrize(
+    ("data", "columns"),
+    [
+        ("symbol,side,qty,price,tp,sl\nACME,buy,5,100,110,95\n", []),
+        ("symbol,side,qty,entry,stop,target\nACME,buy,5,100,95,110\n", []),
+        ("symbol,side,qty,entry,stop,target\nACME,buy,5,100,95,110\n", ["price=entry"]),
+    ],
+)
+def test_advice_for_a_sheet_with_exits_shows_a_bracket_and_skips_nothing(data, columns):
+    advice = read(data, columns=columns)
+    assert ("skip" in advice, "--stop-loss 95" in advice, "(such as '110')" in advice) == (False, True, True)
