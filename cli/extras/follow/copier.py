@@ -12,7 +12,7 @@ from cli.display.errors import tell
 from cli.display.tables import Json
 from cli.extras.follow.database import Database
 from cli.extras.follow.lag import Lag
-from cli.extras.follow.tables import EXACT, GAPS, VERSION, Holding, Position, holdings_in, rows_of
+from cli.extras.follow.tables import EXACT, GAPS, LEVELS, VERSION, Holding, Missed, Position, holdings_in, rows_of
 from raftbook.client import RaftbookClient
 from raftbook.client.following import POLL_S, next_stretch, resumes_at
 from raftbook.client.transport.answers import Answer
@@ -21,12 +21,14 @@ from raftbook.client.transport.nodes import is_wrong_cluster, may_serve_later
 from raftbook.errors import (
     DatabaseAwayError,
     DatabaseRefusalError,
+    LevelUnknownError,
     NotReadyError,
     ProblemError,
     RaftbookError,
     WrongHistoryError,
 )
 from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIME_HEADER
+from raftbook.vocabulary.types import LEDGER_LEVEL, NEWEST_LEVEL
 
 RETRY_S: Final = 1.0
 """The pause before a retry. Backoff at most doubles it, so that copying resumes soon after an outage."""
@@ -155,7 +157,8 @@ class Copier:
         if committed.log_index < position.log_index - 1:
             raise self._restored()
         if position.version < VERSION:
-            await self._upgrade(position.version)
+            is_behind = _level_of(answer) > LEVELS[position.version]
+            await self._upgrade(position, await self._read_again(position) if is_behind else None)
             tell(
                 f"the tables in {self._database.name} have new columns; in your sums, leave out the rows that are "
                 "`corrected` or `refunded`"
@@ -171,10 +174,37 @@ class Copier:
         self._committed_index = self._committed_index or committed.log_index
         return position
 
-    async def _upgrade(self, version: int) -> None:
+    async def _read_again(self, position: Position) -> Missed:
+        """Reads the holds and the transfers before `position` again."""
+        tell("an older copier may have left out holds and parts of transfers, so they are read again")
+        missed, cursor, log_index = Missed([], {}, []), None, 1
+        while log_index <= position.log_index and cursor != position.cursor:
+            stretch = cast("Json", (answer := await next_stretch(self._client, cursor)).document)
+            if resumes_at(answer) and log_index < position.log_index:
+                missed.gaps.append([log_index, min(resumes_at(answer), position.log_index) - 1])
+                tell(
+                    f"warning: no node has the log indexes {log_index:,} to {missed.gaps[-1][1]:,} any more", "warning"
+                )
+            missed.holds.extend(stretch["holds"])
+            for transfer in stretch["transfers"]:
+                missed.transfers.setdefault(transfer["log_index"], []).append(transfer)
+            # Keep only the entries that have such parts, and the last one, which the next stretch may continue.
+            for index in [*dict.fromkeys(one["log_index"] for one in stretch["transfers"])][:-1]:
+                if not any("leg" in one or "captured" in one for one in missed.transfers[index]):
+                    del missed.transfers[index]
+            cursor, log_index = stretch["cursor"], int(stretch["cursor"].partition("-")[0])
+            if log_index > answer.log_index:
+                break
+        # The last stretch may reach past the position. The copier will add those holds as usual.
+        later = cast("Json", (await next_stretch(self._client, position.cursor)).document)["holds"]
+        names = {(hold["account"], hold["reference"], hold["ended_at"]) for hold in later}
+        holds = [hold for hold in missed.holds if (hold["account"], hold["reference"], hold["ended_at"]) not in names]
+        return missed._replace(holds=holds)
+
+    async def _upgrade(self, position: Position, missed: Missed | None) -> None:
         while True:
             try:
-                return self._database.upgrade(version)
+                return self._database.upgrade(position, missed)
             except DatabaseAwayError as error:
                 told = (
                     f"the tables get their new columns once no other program has them open in a transaction ({error})"
@@ -219,6 +249,11 @@ class Copier:
         """Fetches the next rows. If no node has them, raises, or with --accept-gaps returns where the rows resume."""
         answer = await next_stretch(self._client, position.cursor)
         self._check_origin(position, answer)
+        if (level := _level_of(answer)) > NEWEST_LEVEL:
+            raise LevelUnknownError(
+                f"the cluster has feature level {level}, and this copier knows only {NEWEST_LEVEL}, so it could leave "
+                "out rows; upgrade raftbook here, and start it again"
+            )
         if resumes_at(answer) and not self._accepts_gaps:
             gap = cast("Json", answer.document)["gap"]
             raise WrongHistoryError(f"{gap}, or give --accept-gaps to go on without these rows")
@@ -251,6 +286,11 @@ def _origin_of(answer: Answer) -> tuple[str, str]:
     """Returns the `cluster` and `accounts` fields of a Position, taken from a response."""
     cluster = " ".join(filter(None, (answer.headers[CLUSTER_HEADER], answer.headers.get(CLUSTER_ID_HEADER))))
     return cluster, ",".join(sorted(cast("Json", answer.document).get("accounts", "*")))
+
+
+def _level_of(answer: Answer) -> int:
+    """Returns the cluster's feature level. A node that does not tell it knows no level above 9."""
+    return int(cast("Json", answer.document).get("feature_level", LEDGER_LEVEL))
 
 
 def _named(accounts: str) -> str:

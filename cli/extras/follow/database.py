@@ -17,8 +17,10 @@ from cli.extras.follow.tables import (
     TABLES,
     VERSION,
     Holding,
+    Missed,
     Position,
     Row,
+    rows_in,
 )
 from raftbook.errors import DatabaseError
 
@@ -95,8 +97,9 @@ class Database:
             driver.insert(POSITION, _quoted(Position._fields), [[*position]])
         return position
 
-    def upgrade(self, version: int) -> None:
-        """Upgrades the tables from schema `version`, unless another copier has just done so."""
+    def upgrade(self, position: Position, missed: Missed | None) -> None:
+        """Upgrades the tables, and adds what was `missed` before `position`, unless another copier has just done so."""
+        version = position.version
         with self._driver.transaction():
             # Update the version first, to lock out older copiers: their current write finishes, and the next fails.
             if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
@@ -104,6 +107,37 @@ class Database:
                 self._add_to_version(version)
                 refunds = self._driver.execute("SELECT DISTINCT symbol FROM ledger WHERE cause = 'refund'")
                 self._mark_refunded(symbol for (symbol,) in refunds)
+                if missed is not None:
+                    self._add_missed(position, missed)
+
+    def _add_missed(self, position: Position, missed: Missed) -> None:
+        driver = self._driver
+        if not driver.execute(f'SELECT 1 FROM {POSITION} WHERE "cursor" = ?', [position.cursor]):
+            raise DatabaseError(f"the copier of an older release still writes to {self.name}; stop it, and start again")
+        self._upsert("holds", rows_in("holds", missed.holds))
+        added, names = _added_after(position.version, "transfers"), [*TABLES["transfers"].columns][1:]
+        # The rows of one log entry have consecutive ids. The index of accounts and times finds the first.
+        found_by = ("account", "timestamp", "log_index")
+        sql = (
+            f"UPDATE transfers SET {', '.join(f'{name} = ?' for name in added)} WHERE id = ? + "
+            f"(SELECT min(id) FROM transfers WHERE {' AND '.join(f'{name} = ?' for name in found_by)})"
+        )
+        for transfers in missed.transfers.values() if added else ():
+            rows = [dict(zip(names, row, strict=True)) for row in rows_in("transfers", transfers)]
+            first = [rows[0][name] for name in found_by]
+            driver.execute_many(sql, [[*map(row.get, added), place, *first] for place, row in enumerate(rows)])
+        if missed.gaps:
+            self._upsert(GAPS, missed.gaps)
+            driver.execute(f"UPDATE {POSITION} SET has_gaps = true")
+
+    def _upsert(self, table: str, rows: list[Row]) -> None:
+        columns, key, _ = TABLES[table]
+        self._driver.execute_many(
+            f"INSERT INTO {table} ({_quoted(columns)}) VALUES ({', '.join('?' * len(columns))}) "
+            f"ON CONFLICT ({_quoted(key.split())}) DO UPDATE SET "
+            + ", ".join(f'"{name}" = excluded."{name}"' for name in columns),
+            rows,
+        )
 
     def _add_to_version(self, version: int) -> None:
         driver = self._driver

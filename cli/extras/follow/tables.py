@@ -24,6 +24,8 @@ ADDED: Final = {
     "ledger": {"adjustment_id": 2, "explanation": 2, "dividend_asset": 2},
 }
 """Columns added after version 1, as {table: {column: schema version}}. Version 2 also added SQLite's views."""
+LEVELS: Final = {1: 8, 2: 8, 3: 8, 4: 9}
+"""For each version, the highest feature level whose rows its tables hold in full."""
 ADDED_TABLES: Final = {"holds": 4}
 POSITION: Final = "raftbook_position"
 GAPS: Final = "raftbook_gaps"
@@ -65,6 +67,17 @@ class Position(NamedTuple):
     has_gaps: bool = False
 
 
+class Missed(NamedTuple):
+    """What the copier of an older release has left out, because the cluster had a higher feature level than it knew.
+
+    `transfers` maps a log index to all its transfers. `gaps` are the log indexes that no node has any more.
+    """
+
+    holds: list[Json]
+    transfers: dict[int, list[Json]]
+    gaps: list[Row]
+
+
 _KINDS: Final = {what: kinds_of_columns(what) for what in COLUMNS}
 
 
@@ -96,7 +109,7 @@ def _time_text(time_ns: int) -> str:
     return f"{_EPOCH + timedelta(microseconds=time_ns // 1_000):%Y-%m-%dT%H:%M:%S.%fZ}"
 
 
-def _rows(what: str, documents: Iterable[Json]) -> list[Row]:
+def rows_in(what: str, documents: Iterable[Json]) -> list[Row]:
     kinds = _KINDS[what]
     times = [place for place, kind in enumerate(kinds.values()) if kind == "time"]
     flags = [place for place, kind in enumerate(kinds.values()) if kind == "flag"]
@@ -129,7 +142,7 @@ def rows_of(
         if (balance := balances[holding]) is not None:
             balance = balances[holding] = EXACT.add(balance, Decimal(line["amount"]))
         changed[holding] = line["balance"] = None if balance is None else f"{balance:f}"
-    rows, values = {what: _rows(what, stretch.get(what, ())) for what in COLUMNS}, position._asdict()
+    rows, values = {what: rows_in(what, stretch.get(what, ())) for what in COLUMNS}, position._asdict()
     for what in _NUMBERED:
         rows[what] = [[number, *row] for number, row in enumerate(rows[what], values[f"{what}_id"] + 1)]
         values[f"{what}_id"] += len(rows[what])
