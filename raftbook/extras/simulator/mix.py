@@ -45,7 +45,7 @@ class Feature(StrEnum):
     ADJUSTMENTS = auto()
     """Questions, corrections, dividends and limits on positions."""
     LEDGER = auto()
-    """Holds, lists of transfers and repeated payments, with a tiny table of references."""
+    """Holds, lists of transfers and repeated payments. Without FIX, the table of references is tiny."""
     MONTHS = auto()
     """The run skips ahead by some months, so that ended instruments are archived."""
 
@@ -93,7 +93,8 @@ def draw_mix(seed: int, focus: Focus = NO_FOCUS) -> Mix:
         founding_commands=tuple(map(encode_command, OrderFlow(seed, exotic_share=exotic_share).instruments())),
         closed_orders_kept=CROWDED_ORDERS_KEPT if Feature.CROWDED_FIX in features else CLOSED_ORDERS_KEPT,
     )
-    if Feature.LEDGER in features:
+    # One setting sizes all tables. At 1, a FIX session keeps 10 sent reports, and a lost socket can hold more.
+    if Feature.LEDGER in features and Feature.FIX not in features:
         settings = settings._replace(closed_orders_kept=1)
     if Feature.ACCOUNT_LIMITS in features:
         settings = settings._replace(founding_limits=(encode_command(SetAccountLimits(None, 60, 30)),))

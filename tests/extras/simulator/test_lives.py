@@ -11,10 +11,12 @@ from pathlib import Path
 import pytest
 
 from cli.extras.simulate import DEFAULT_SEEDS
+from raftbook.engine.sessions.pools import ReportPools
 from raftbook.extras.simulator.accidents import live_with_accidents
 from raftbook.extras.simulator.campaign import run_campaign
+from raftbook.extras.simulator.fix_clients import BURST
 from raftbook.extras.simulator.life import DEFAULT_STEPS, live
-from raftbook.extras.simulator.mix import NO_FOCUS, Feature, draw_mix
+from raftbook.extras.simulator.mix import NO_FOCUS, Feature, Focus, draw_mix
 from raftbook.extras.simulator.reach import never_seen, refused_shares
 from tests.support.effort import tries
 
@@ -61,6 +63,13 @@ def test_seeds_cover_each_feature_with_and_without_every_other_feature(first):
     for one in Feature:
         for other in set(Feature) - {one} - ({Feature.FIX} if one is Feature.CROWDED_FIX else set()):
             assert {other in features for features in mixes if one in features} == {True, False}, (one, other)
+
+
+@pytest.mark.quick
+def test_fix_sessions_keep_more_reports_than_a_lost_socket_holds():
+    """With the ledger's tiny tables, this seed lost 11 unread reports of a session that keeps 10 (rule 41)."""
+    mix = draw_mix(794558870, Focus(features=(Feature.FIX, Feature.CROWDED_FIX, Feature.LEDGER)))
+    assert ReportPools(mix.settings.closed_orders_kept).spare_of_one > 4 * BURST
 
 
 @FIRST
