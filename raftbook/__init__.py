@@ -7,6 +7,7 @@ your program. All are loaded on first use, since nodes need none.
 
 from __future__ import annotations
 
+import warnings
 from importlib import import_module
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,9 @@ if TYPE_CHECKING:
     from raftbook.instance.handle import Instance
 
 __version__ = "0.16.0"
+
+# Compiled code throws into what it awaits in a deprecated way. As an error, this warning would replace the exception.
+warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw", DeprecationWarning)
 
 __all__ = [
     "Instance",

@@ -23,6 +23,7 @@ from structlog import get_logger
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.systems import socket_pair
+from raftbook.basics.tasks import lasting
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
@@ -181,7 +182,7 @@ class HistoryClient:
     def start(self, on_missing: Callable[[Missing], None]) -> None:
         """Start the history process. `on_missing` is called for each gap; it must fetch the items and call `supply`."""
         self._on_missing = on_missing
-        self._running = self._loop.create_task(self._run(), name="history")
+        self._running = lasting(self._run(), "history")
 
     async def stop(self) -> None:
         """Send the remaining events, and wait until the process has stored them and exited. Kill it after `_STOP_S`."""
@@ -403,7 +404,7 @@ class HistoryClient:
         own_terms, other_terms = socket_pair()
         with other:
             self._process = self._start_process(own, other, other_terms)
-        telling = asyncio.create_task(self._tell_terms(own_terms), name="history terms")
+        telling = lasting(self._tell_terms(own_terms), "history terms")
         writer = None
         try:
             reader, writer = await asyncio.open_connection(sock=own, limit=_READ_BYTES)

@@ -15,6 +15,7 @@ from structlog import get_logger
 from raftbook.basics.child_processes import how_it_ended, module_command, with_import_path
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.systems import socket_pair, start_python
+from raftbook.basics.tasks import lasting
 from raftbook.records.history.extent import Span
 from raftbook.records.history.lookups import Items
 from raftbook.records.history.worker.messages import Frames, Missing, frame
@@ -66,7 +67,7 @@ class LogReplay:
         if missing.up_to > self._read_up_to:
             self._end()
             self._read_up_to, self._asked = self._held().up_to, asyncio.Queue()
-            self._running = asyncio.create_task(self._run(on_page), name="log replay")
+            self._running = lasting(self._run(on_page), "log replay")
         self._asked.put_nowait(missing)
 
     async def stop(self) -> None:

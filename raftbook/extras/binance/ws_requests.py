@@ -16,6 +16,7 @@ from typing import Any, Final, final
 import msgspec
 from msgspec import Raw
 
+from raftbook.basics.tasks import guarded
 from raftbook.errors import BusyError
 from raftbook.extras.binance.common.backend import Backend
 from raftbook.extras.binance.common.calls import FLAG, TIMEOUT_S, Signer
@@ -27,7 +28,9 @@ from raftbook.extras.binance.handlers.requests import REQUESTS
 from raftbook.extras.binance.websocket import Message, Options
 from raftbook.formats.json import Json, dumps
 from raftbook.queries import State
+from raftbook.serving.server.conversation import INTERNAL_ERROR
 from raftbook.serving.server.formats.frames import Encoding, frame_in_pieces, text_frame
+from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.batcher import wake
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.outlet import Outlet
@@ -148,7 +151,7 @@ class OpenRequests:
         self._unbegun_count -= 1
 
     def _run(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.create_task(work)
+        task = guarded(work, lambda error: self._outlet.socket.end(INTERNAL_ERROR, unexpected(error).detail))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 

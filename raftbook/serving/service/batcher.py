@@ -20,8 +20,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, cast, final
 
+from raftbook.basics.tasks import guarded
 from raftbook.errors import BusyError, InvalidCommandError, NotHeldError, OutcomeUnknownError, RaftbookError
-from raftbook.serving.server.formats.problems import draining_problem
+from raftbook.serving.server.formats.problems import draining_problem, unexpected
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.serving.service.node import Service
@@ -233,7 +234,7 @@ class CommandBatcher:
         if self._holding is not None or not self._arrived:
             return
         if self._without_terms:
-            self._holding = asyncio.create_task(self._add_terms())
+            self._holding = guarded(self._add_terms(), self._fail)
             return
         must_wait = self._behind_batches or _must_wait(self._service, self._caller)
         if not self._service.draining and (must_wait or self._to_search(self._arrived)):
@@ -241,13 +242,19 @@ class CommandBatcher:
             # joined, they wait together until the caller's earlier batch is executed.
             count = len(self._arrived) if self._service.has_joined else 1
             callers, self._behind_batches = [self._caller, *self._behind_batches], set()
-            self._holding = asyncio.create_task(self._wait_and_enter(self._arrived[:count], callers))
+            self._holding = guarded(self._wait_and_enter(self._arrived[:count], callers), self._fail)
             return
         arrived, self._arrived = self._arrived, []
         if self._service.draining:
             self._answer(refused(arrived, draining_problem()))
         else:
             self._enter(arrived)
+
+    def _fail(self, error: Exception) -> None:
+        """Answers the queued commands after an unexpected error. Its problem says that their outcome is unknown."""
+        arrived, self._arrived, self._holding = self._arrived, [], None
+        self._without_terms.clear()
+        self._answer(refused(arrived, unexpected(error)))
 
     async def _add_terms(self) -> None:
         """Looks up the trade for the next correction. The connection's other commands wait, to keep their order."""

@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from raftbook.errors import RaftbookError
 from raftbook.extras.sandbox.faults import Fault, Visitor
 from raftbook.extras.sandbox.nodes.answers import REFUSING, problem_for
 from raftbook.extras.sandbox.nodes.conversation import FaultySocket, Setting
@@ -53,10 +52,10 @@ class _FaultyChannel(NodeChannel):
             try:
                 if (fault := await self._setting.fault_of(_VISITOR)) is not None:
                     if fault.kind in REFUSING:
-                        raise problem_for(fault)
+                        raise problem_for(fault)  # noqa: TRY301
                     self._faults[request] = fault
                 super()._enter([request])
-            except RaftbookError as error:
+            except Exception as error:  # noqa: BLE001 (it is the answer)
                 self._send_answers(refused([request], error))
             self._waiting.popleft()
 

@@ -18,6 +18,7 @@ import msgspec
 from raftbook.basics.listening import ListenAddress
 from raftbook.basics.standard_error import drain_standard_error
 from raftbook.basics.systems import parent_connection
+from raftbook.basics.tasks import lasting
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.cluster_file import parse_config
 from raftbook.cluster.member.storage_folder import StorageFolder
@@ -123,7 +124,9 @@ class Node:
         self._layer.open(app, service, limits, resets)
         self._fix_acceptor = open_fix_acceptor(app, server, node_id)
         if not server.started:
-            server.server_state.run(server.serve([ListenAddress.for_clients(node_id, node.api).bind()]))
+            serving = server.serve([ListenAddress.for_clients(node_id, node.api).bind()])
+            server.server_state.tasks.add(task := lasting(serving, "http"))
+            task.add_done_callback(server.server_state.tasks.discard)
             await asyncio.sleep(0)
 
     async def _wait_until_ready(self) -> None:

@@ -11,6 +11,7 @@ from raftbook.errors import NotReadyError
 from raftbook.queries.venue import last_move_of, transfers_of
 from raftbook.records.history.lookups import FindCameIn, Totals
 from raftbook.records.history.money.sums import came_in_by_account, parts_of
+from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.server.formats.slices import LARGEST_COPY
 from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.types import TransferType, fine_units
@@ -96,4 +97,7 @@ class Deposits:
         try:
             return await came_in_at(self._service, log_index, RETRY_S)
         except NotReadyError:
+            return None
+        except Exception as error:  # noqa: BLE001 (the next query may do better)
+            unexpected(error)
             return None

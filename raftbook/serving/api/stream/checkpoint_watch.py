@@ -17,6 +17,7 @@ from raftbook.notary.voters import Voters
 from raftbook.serving.api.signed.tape import DATED_PATH, TapeHandlers
 from raftbook.serving.api.stream.cluster_watch import WATCHERS_PER_ITERATION
 from raftbook.serving.server.formats.frames import Encoding
+from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.node import Node
 from raftbook.vocabulary.types import SECOND_NS
@@ -55,9 +56,13 @@ class CheckpointWatch:
             second, past_ns = divmod(self._node_service.log_time_now, SECOND_NS)
             # Blocks end at whole seconds. So in the middle of a second, all voters have the same blocks.
             next_at = loop.time() + 1.5 - past_ns / SECOND_NS
-            with suppress(RaftbookError):
+            try:
                 if (note := await self._collect(second)) is not None:
                     await self._tell(note)
+            except RaftbookError:
+                pass  # The node is not ready.
+            except Exception as error:  # noqa: BLE001 (the next second may do better)
+                unexpected(error)
             await asyncio.sleep(next_at - loop.time())
 
     async def _collect(self, second: int) -> Note | None:

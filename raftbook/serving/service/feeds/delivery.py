@@ -24,11 +24,13 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from itertools import accumulate, count
 from math import inf
 from operator import attrgetter
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
+from raftbook.basics.tasks import guarded
 from raftbook.errors import NotReadyError, ProblemError, RaftbookError
 from raftbook.formats.json.market import AT_ONCE_MS
 from raftbook.queries.listings import check_listed
@@ -523,15 +525,15 @@ class Delivery:
         group.joining[subscription], subscription.untold = None, None
         if group.writing is not None:
             return
-        head, size = group.channel.head(feed), group.channel.size(feed)
+        head, size, fail = group.channel.head(feed), group.channel.size(feed), partial(_end_waiting, group)
         if (cached := group.cached_snapshot(head)) is not None and len(cached) == 1:
             self._send_snapshot(group, head, cached)
         elif self._old_trades and isinstance(group.channel, MarketChannel) and group.channel.needs_history(feed):
-            group.writing = asyncio.create_task(self._write_old_trades(group, group.channel, self._old_trades))
+            group.writing = guarded(self._write_old_trades(group, group.channel, self._old_trades), fail)
         elif self._slices.may_read_now(size):
             self._send_snapshot(group, head, group.framed([b"".join(group.snapshot(feed))]))
         else:
-            group.writing = asyncio.create_task(self._write_snapshot(group, subscription.client, size))
+            group.writing = guarded(self._write_snapshot(group, subscription.client, size), fail)
 
     async def _write_snapshot(self, group: Group, client: str, size: int) -> None:
         head = group.channel.head(self._feed())
@@ -541,16 +543,11 @@ class Delivery:
             head = group.channel.head(self._feed())
             return group.snapshot(self._feed())
 
-        try:
-            pieces = group.cached_snapshot(head) or group.framed(await self._slices.pieces(client, size, begin))
-            await self._send_one_by_one(group, head, pieces)
-            group.writing = None
-            if waiting := group.lacking_snapshot:
-                self._join(waiting[0])
-        except Exception as error:  # noqa: BLE001 (it ends these connections and no other)
-            group.writing = None
-            for subscription in group.lacking_snapshot:
-                _end(subscription, error)
+        pieces = group.cached_snapshot(head) or group.framed(await self._slices.pieces(client, size, begin))
+        await self._send_one_by_one(group, head, pieces)
+        group.writing = None
+        if waiting := group.lacking_snapshot:
+            self._join(waiting[0])
 
     async def _send_one_by_one(self, group: Group, head: int, pieces: list[bytes]) -> None:
         """Sends a snapshot to one subscriber after the other.
@@ -786,6 +783,12 @@ async def _has_read(outlet: Outlet) -> None:
     """
     while outlet.socket.buffered_bytes > STEP_TAPE_BYTES:  # noqa: ASYNC110 (there is no event to wait for)
         await asyncio.sleep(SLICE_S)
+
+
+def _end_waiting(group: Group, error: Exception) -> None:
+    group.writing = None
+    for subscription in group.lacking_snapshot:
+        _end(subscription, error)
 
 
 def _end(subscription: Subscription, error: Exception) -> None:

@@ -8,6 +8,7 @@ import itertools
 import json
 from contextlib import AsyncExitStack
 
+import httpx2
 import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.frames import Frame, Opcode
@@ -150,6 +151,9 @@ async def test_a_closed_connection_leaks_no_objects_or_subscriptions(market):
             await client.ask("subscribe", **SUBSCRIPTION)
             await client.say("subscribe", channel="orders", account="bob", from_sequence=10**6)
             await client.ask("new", **order())
+        headers = {"Upgrade": "websocket", "Connection": "Upgrade", "Sec-WebSocket-Version": "13"}
+        async with httpx2.AsyncClient(base_url=market.url, headers=headers, trust_env=False) as http:
+            assert (await http.get("/v1/stream", headers={"Sec-WebSocket-Key": "dGVzdA=="})).status_code == 400
 
     await come_and_go()
     gc.collect()
