@@ -110,7 +110,7 @@ from raftbook.vocabulary.fields import (
     Offset,
     Phase,
 )
-from raftbook.vocabulary.records import AccountRecord, AssetRecord, Instrument, KeyRecord, NodeRecord
+from raftbook.vocabulary.records import AccountRecord, AssetRecord, HoldRecord, Instrument, KeyRecord, Leg, NodeRecord
 from raftbook.vocabulary.types import (
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
@@ -1009,6 +1009,11 @@ def shortened(fields, lengths):
 
 
 def plain(value):
+    if isinstance(value, Leg | HoldRecord):
+        fields = plain([*value])
+        while len(fields) > len(value) - 3 and fields[-1] is None:  # Level 10 has added three fields to each.
+            fields.pop()
+        return fields
     if isinstance(value, OrderState):
         fields = plain(astuple(value))
         while fields[-1] is None:  # Fields at the end are left out while they are not set.

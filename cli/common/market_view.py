@@ -307,7 +307,9 @@ def _give_money(exchange: Exchange, view: MarketView) -> None:
         record = HoldRecord(
             *terms, HoldStatus.OPEN, hold["created_at"], hold.get("to_account"), hold.get("expire_time")
         )
-        exchange.add_hold(record)
+        paid, rest = (_number(hold[name]) if name in hold else None for name in ("captured_amount", "held_amount"))
+        present: dict[str, Any] = {name: hold.get(name) for name in ("expires_at", "captured_in_parts")}
+        exchange.add_hold(record._replace(captured_amount=paid, held_amount=rest, **present))
     for held in view.positions:
         listing, name = exchange.books[held["symbol"]].listing, held["account"]
         settlement, contract = listing.settlement, listing.contract

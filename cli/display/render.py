@@ -123,12 +123,14 @@ _WORDS: Final = {
     "requested_status": "to {}",
     "status": "{}",
     "captured_amount": "{}",
+    "hold_reference": "from the hold {}",
     "cancel_at": "(all orders are canceled at {} UTC)",
     "reason": "({})",
     "duplicate": "(duplicate: {})",
     "line": "on line {}",
 }
 """How the fields of an event are written, in this order."""
+_COUNTING_ONCE: Final = ("transferred", "transfer_list_done", "instrument_settled")
 _OF_ACCOUNTS: Final = ("transfer", "hold", "fees", "account")
 """The prefixes of the names of events about accounts."""
 
@@ -162,7 +164,7 @@ def event_line(event: Json) -> str:
     if (words := _venue_words(event)) is not None:
         return f"{place}{kind} {event['symbol']}: {words}"
     if event.get("event") == "hold_changed":
-        event, kind = {**event, **event["hold"]}, "hold"
+        event, kind = _hold_words({**event, **event["hold"]}), "hold"
     told = {name: event.get(name) for name in _WORDS}
     if not kind.startswith(_OF_ACCOUNTS):
         told["account"] = None
@@ -183,10 +185,30 @@ def event_line(event: Json) -> str:
         told["reason"] = reason_words(event)
     if told["cancel_at"] is not None:
         told["cancel_at"] = utc_time(told["cancel_at"])[:19]
-    refused, moved = event.get("status") == "rejected", event.get("event") in ("transferred", "instrument_settled")
+    refused, moved = event.get("status") == "rejected", event.get("event") in _COUNTING_ONCE
     duplicate = "refused before" if refused else "it counts once" if moved else "this is how it stands now"
     told["duplicate"] = duplicate if told["duplicate"] else None
     return place + " ".join([kind, *(_WORDS[name].format(value) for name, value in told.items() if value is not None)])
+
+
+def payment_lines(payment: Json) -> str:
+    """What became of a payment, and then its hold and its transfers, oldest first."""
+    head = f"{payment['reference']} of {payment['owner']}: {payment['status'].replace('_', ' ')}"
+    if "reason" in payment:
+        return f"{head} at {utc_time(payment['refused_at'])[:19]} UTC ({reason_words(payment)})"
+    holds = [{"event": "hold_changed", "hold": payment["hold"]}] if "hold" in payment else []
+    return "\n  ".join([head, *map(event_line, [*holds, *payment["transfers"][::-1]])])
+
+
+def _hold_words(hold: Json) -> Json:
+    """Returns the hold with a status that also says what it has paid in parts, and when an extend lets it expire."""
+    status, paid = hold["status"], hold.get("captured_amount")
+    if paid is not None and status != "captured":
+        status, paid = f"{status}, {paid} captured", None
+        status += f", {hold['held_amount']} still held" * ("ended_at" not in hold)
+    if "ended_at" not in hold and hold.get("expires_at", hold.get("expire_time")) != hold.get("expire_time"):
+        status += f", until {utc_time(hold['expires_at'])[:19]} UTC"
+    return {**hold, "status": status, "captured_amount": paid}
 
 
 def _venue_words(event: Json) -> str | None:

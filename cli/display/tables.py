@@ -46,7 +46,7 @@ STYLES: Final = {
 }
 """The colours of sides, statuses and roles."""
 _STYLED_FIELDS: Final = ("side", "taker_side", "status", "role")
-TIME_FIELDS: Final = ("timestamp", "expire_time", "accepted_at", "ended_at", "created_at")
+TIME_FIELDS: Final = ("timestamp", "expire_time", "accepted_at", "ended_at", "created_at", "expires_at")
 _FRAME_OF_COLUMN: Final = 3
 """Characters that a column takes besides its content: padding and a line."""
 

@@ -27,6 +27,10 @@ def _listed(rows: Iterable[Json], number: str, name: str) -> str:
     return ", ".join(f"{row[number]} {row[name]}" for row in rows if row[number].strip("0."))
 
 
+def _expiry_of_hold(hold: Json) -> str:
+    return moment(hold.get("expires_at", hold["expire_time"])) if "expire_time" in hold else ""
+
+
 POSITIONS: Final = (
     Column("account", "account"),
     Column("symbol", "symbol"),
@@ -42,8 +46,9 @@ HOLDS: Final = (
     Column("asset", "asset"),
     Column("status", "status"),
     Column("captured", "captured_amount", right=True, rare=True),
+    Column("still held", lambda row: row["held_amount"] if row.get("captured_in_parts") else "", right=True, rare=True),
     Column("to", "to_account", rank=1, rare=True),
-    Column("expires (UTC)", lambda row: moment(row["expire_time"]) if "expire_time" in row else "", rank=2, rare=True),
+    Column("expires (UTC)", _expiry_of_hold, rank=2, rare=True),
     Column("since (UTC)", lambda row: moment(row["created_at"]), rank=3),
 )
 TRANSFERS: Final = (
@@ -54,7 +59,9 @@ TRANSFERS: Final = (
     Column("asset", "asset"),
     Column("to", "to_account", rare=True),
     Column("reference", "reference", rank=1),
+    Column("owner", "list_account", rank=2, rare=True),
     Column("leg", "leg", right=True, rank=2, rare=True),
+    Column("hold", "hold_reference", rank=2, rare=True),
 )
 MONEY: Final = (
     Column("asset", "asset"),

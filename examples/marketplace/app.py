@@ -17,8 +17,9 @@ from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, StreamingResponse
 from fastapi.security import HTTPAuthorizationCredentials, HTTPBearer
 
+from raftbook import accepted
 from raftbook.client import Order, RaftbookClient, Report
-from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, RefusedError
 
 MONEY = "USD"
 WELCOME_GIFT = 100
@@ -99,6 +100,8 @@ app = FastAPI(title="Marketplace", lifespan=lifespan)
 
 @app.exception_handler(RaftbookError)
 async def answer_failure(_request, error):
+    if isinstance(error, RefusedError) and error.is_final:
+        return JSONResponse({"detail": error.reason}, 409)
     log.warning("A call to the venue has failed: %s", error)  # The text is for the operator, not for users.
     if isinstance(error, OutcomeUnknownError):
         return JSONResponse({"detail": "outcome_unknown"}, 504)
@@ -111,11 +114,8 @@ async def answer_bad_input(_request, error):  # FastAPI's own answer repeats the
 
 
 def check(report: Report, harmless=None):
-    reason = report.get("reason")
-    if reason in ("submission_expired", "too_many_transfers", "forbidden"):  # The last is a fault of our key.
-        raise HTTPException(503, "try_again")
-    if reason not in (None, harmless):
-        raise HTTPException(409, reason)
+    if harmless is None or report.get("reason") != harmless:
+        accepted(report)
 
 
 async def login(bearer: Annotated[HTTPAuthorizationCredentials, Depends(HTTPBearer())]) -> str:

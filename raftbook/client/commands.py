@@ -483,10 +483,12 @@ class Commands(Connected):
     async def transfer_list(
         self, account: IdLike, legs: Iterable[Mapping[str, object]], *, reference: IdLike
     ) -> Report:
-        """Runs 1 to 100 deposits, withdrawals and transfers in their order, all or none.
+        """Runs 1 to 100 legs in their order, all or none. The same `reference` counts once.
 
-        A leg is like `{"op": "transfer", "asset": "USD", "amount": 5, "to_account": "bob"}`. Its `account` defaults to
-        that of the list. The same `reference` counts once.
+        A `deposit`, `withdraw` or `transfer` is like `{"op": "transfer", "asset": "USD", "amount": 5, "to_account":
+        "bob"}`. One of 0 does nothing. A leg on an open hold is like `{"op": "capture", "hold": "deal-7"}`. A `capture`
+        may have an `amount`, and with `"keep_rest": True` the rest stays held. A `release` frees the hold, and an
+        `extend` gives it another `expire_time`. A leg's `account` defaults to that of the list.
         """
         rows = [*legs] if is_lazy(legs) else legs
         return await self.submit({"op": "transfer_list", **texts(account=account, reference=reference), "legs": rows})

@@ -18,7 +18,17 @@ AccountLike: TypeAlias = IdLike | UnsetType
 """An account, or `msgspec.UNSET` if it is left out. None raises TypeError, since it may be a missing user's id."""
 
 ID_NAMES: Final = frozenset(
-    {"account", "to_account", "from_account", "fee_account", "client_order_id", "client_list_id", "reference"}
+    {
+        "account",
+        "to_account",
+        "from_account",
+        "fee_account",
+        "client_order_id",
+        "client_list_id",
+        "reference",
+        "hold",
+        "owner",
+    }
 )
 _TEXT: Final = frozenset({str})
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
@@ -29,7 +30,7 @@ from raftbook.client.own_account import lacks_account
 from raftbook.client.own_ids import AccountLike, IdLike, with_text_ids
 from raftbook.client.paging import Limit
 from raftbook.client.plain_values import plain
-from raftbook.client.tables import BookTable, Table, documents_of, table_of
+from raftbook.client.tables import BookTable, IncompleteWarning, Table, documents_of, table_of
 from raftbook.client.transport.answers import Answer, document_of
 from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
 from raftbook.client.transport.loops import PerLoop
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
         OperatorNeed,
         Order,
         OrderBook,
+        Payment,
         Payout,
         Position,
         Question,
@@ -304,6 +306,7 @@ class Reads(Connected):
         *,
         account: AccountLike = UNSET,
         reference: IdLike | UnsetType = UNSET,
+        owner: AccountLike = UNSET,
         from_time: TimeLike | None = None,
         to_time: TimeLike | None = None,
         limit: Limit = None,
@@ -312,11 +315,32 @@ class Reads(Connected):
     ) -> Table[Event]:
         """Returns deposits, withdrawals and transfers, newest first. Each is an event `transferred`.
 
-        With `reference`, it returns that payment of the account: a transfer, the legs of a list, or a hold's capture.
-        The times, `limit` and `cursor` are as in `fills`.
+        With `reference`, it returns that payment of the account: a transfer, the legs of a list, or a hold's captures.
+        If the reference is another account's, name that `owner`, as the ledger shows it. You then get the rows that
+        involve `account`. The times, `limit` and `cursor` are as in `fills`.
         """
-        ask = self._ask("/v1/transfers", account, **_payment(reference), **times(from_time=from_time, to_time=to_time))
+        period = times(from_time=from_time, to_time=to_time)
+        ask = self._ask("/v1/transfers", account, **_payment(reference, owner), **period)
         return table_of("Event", await paging.history_rows(ask, read, limit, cursor))
+
+    async def payment(
+        self,
+        *,
+        account: AccountLike = UNSET,
+        reference: IdLike,
+        owner: AccountLike = UNSET,
+        **read: Unpack[ReadOptions],
+    ) -> Payment:
+        """Returns what became of a payment or a hold: its `status`, its `transfers`, and its `hold` or its refusal.
+
+        `owner` is as in `transfers`. It warns if the history lacks a part in which the payment may be.
+        """
+        ask = self._ask("/v1/payment", account, **_payment(reference, owner))
+        payment = cast("Payment", document_of(await ask(read)))
+        if "complete_from" in payment:
+            lack = f"this node does not know everything from before log index {payment['complete_from']}"
+            warnings.warn(f"this answer may miss an old payment: {lack}", IncompleteWarning, 2)
+        return payment
 
     async def holds(
         self,
@@ -650,8 +674,9 @@ class Reads(Connected):
         return documents_of(await self._ask("/v1/fix/sessions", account)(read), "FixSession")
 
 
-def _payment(reference: IdLike | UnsetType) -> dict[str, str]:
-    return {} if reference is UNSET else texts(reference=reference)
+def _payment(reference: IdLike | UnsetType, owner: AccountLike = UNSET) -> dict[str, str]:
+    names = {"reference": reference, "owner": owner}
+    return texts(**{name: value for name, value in names.items() if value is not UNSET})
 
 
 def _book_of_snapshot(snapshot: Mapping[str, Any], least_index: int) -> BookTable:

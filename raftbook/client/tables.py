@@ -14,7 +14,7 @@ MOST_SHOWN: Final = 50
 """The maximum number of rows that a table shows in a notebook."""
 TIMES: Final = (
     *("timestamp", "expire_time", "accepted_at", "ended_at", "created_at", "revoked_at", "cancel_at", "start"),
-    *("trailing_since", "forget_at", "volatility_auction_since"),
+    *("expires_at", "trailing_since", "forget_at", "volatility_auction_since"),
 )
 _TEXTS: Final = re.compile(
     r"(.*_)?(account|symbol|asset|reference|id|name|key|label|sender|target|node|title|explanation)"

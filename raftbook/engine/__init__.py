@@ -200,6 +200,7 @@ from raftbook.vocabulary.events import (
     Trade,
     TradeBroken,
     TransferEvent,
+    TransferListEvent,
     WaiverEvent,
 )
 from raftbook.vocabulary.execution import Execution
@@ -227,6 +228,7 @@ from raftbook.vocabulary.types import (
     FeeAsset,
     HoldStatus,
     IfReached,
+    LegType,
     ListType,
     Number,
     OrderStatus,
@@ -300,6 +302,7 @@ __all__ = [
     "KeyEvent",
     "KeyRecord",
     "Leg",
+    "LegType",
     "LevelEvent",
     "ListType",
     "Malformed",
@@ -359,6 +362,7 @@ __all__ = [
     "Transfer",
     "TransferEvent",
     "TransferList",
+    "TransferListEvent",
     "TransferType",
     "Trigger",
     "Uncross",

@@ -30,6 +30,7 @@ from raftbook.vocabulary.types import (
     BROKEN_TRADES_LEVEL,
     DEBTS_LEVEL,
     MAX_INTEGER,
+    PLAIN_TEXTS_LEVEL,
     POWERS_OF_TEN,
     AdjustmentType,
     Cause,
@@ -187,6 +188,8 @@ def refusal_of_plan(state: State, plan: Plan, allows_debt: bool) -> Refusal | No
     advice = "nothing was moved. Cancel orders of such an account, or give it money or credit, and try again"
     if state.feature_level >= DEBTS_LEVEL:
         advice = "nothing was moved. Cancel orders of such an account, give it money, or set allow_debt"
+    if state.feature_level >= PLAIN_TEXTS_LEVEL and any(one.account in state.open_holds.by_account for one in lacking):
+        advice = "nothing was moved. Release the open holds of such an account, cancel its orders, or give it money"
     return Refusal(Reason.INSUFFICIENT_FUNDS, f"{', '.join(named)}{more}; {advice}")
 
 

@@ -839,8 +839,10 @@ def _check_transfers(state: State) -> None:
         require(refused.reason is not None and is_alone, "a refused reference is not in use")
     for hold in state.open_holds.records():
         let_others_run()
-        is_due = hold.expire_time is not None and hold.expire_time <= state.writer.time
+        is_due = hold.due_time is not None and hold.due_time <= state.writer.time
         require(hold.status is HoldStatus.OPEN and not is_due, "a hold ends when its time has come")
+        captured = 0 if hold.captured_amount is None else hold.captured_amount.mantissa
+        require(0 < hold.held_units == hold.amount.mantissa - captured, "an open hold holds all that was not captured")
         require(hold.reference not in transfers.get(hold.account, ()), "an open hold has its reference alone")
     require(all(transfers.values()), "an account is listed only while it has references")
     require(sum(map(len, transfers.values())) == len(queue), "every known transfer is in the queue once")

@@ -64,7 +64,7 @@ def check_money(state: State) -> None:
         let_others_run()
         held = _held_by_orders(account, held_by_positions.get(name, {}))
         for hold in state.open_holds.by_account.get(name, {}).values():
-            held[hold.asset] = held.get(hold.asset, 0) + hold.amount.mantissa
+            held[hold.asset] = held.get(hold.asset, 0) + hold.held_units
         for asset, balance in account.balances.items():
             # Declared as int: in compiled code, adding i64 values would limit the sums to 64 bits.
             amount: int = balance.amount

@@ -146,7 +146,7 @@ def _read_reference(state: State, fields: object) -> AnsweredTransfer:
     if state.references.known(row.account, row.reference) is not None:
         raise ValueError(_NOT_CANONICAL)
     if row.hold is not None:
-        read_hold(plain(row.hold, state.feature_level))
+        read_hold(plain(row.hold, state.feature_level), state.feature_level)
     return row
 
 
@@ -163,7 +163,7 @@ def _restore_ledger(state: State, ledger: LedgerRow, use_up: bool) -> None:
         state.references.refusals.add(_read_reference(state, fields))
     for fields in each_row(ledger.holds, use_up):
         let_others_run()
-        hold: HoldRecord = read_hold(fields)
+        hold: HoldRecord = read_hold(fields, state.feature_level)
         asset_record = funds.assets.get(hold.asset)
         if asset_record is None or asset_record.decimals != hold.amount.decimals:
             raise ValueError(f"snapshot: hold {hold.reference} has an unknown asset, or other decimals than it")

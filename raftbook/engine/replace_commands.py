@@ -45,7 +45,7 @@ from raftbook.vocabulary.codes import (
 )
 from raftbook.vocabulary.commands import ReplaceOrder
 from raftbook.vocabulary.event_bytes import encode_plain
-from raftbook.vocabulary.types import Reason, with_lowest_terms
+from raftbook.vocabulary.types import CAPPED_EXITS_LEVEL, Reason, with_lowest_terms
 
 if TYPE_CHECKING:
     from raftbook.engine.state.order import OrderList
@@ -146,7 +146,7 @@ def _judge(state: State, request: EngineRequest) -> _Changes | Refusal:
     refusal = None
     if order_list is not None:
         is_entry = order.order_id == order_list.entry_id
-        refusal = _add_exits(order_list, book, changes) if is_entry else _add_partner(order_list, book, changes)
+        refusal = _add_exits(state, order_list, book, changes) if is_entry else _add_partner(order_list, book, changes)
         refusal = refusal or _wrong_side(order_list, book, changes) or _lack_of_funds(order_list, changes)
     return refusal or _lack_of_allowance(state, changes) or changes
 
@@ -168,7 +168,7 @@ def _add_partner(order_list: OrderList, book: OrderBook, changes: _Changes) -> R
     return Refusal(refusal.reason, f"the other order of its pair ({name}): {refusal.detail}")
 
 
-def _add_exits(order_list: OrderList, book: OrderBook, changes: _Changes) -> Refusal | None:
+def _add_exits(state: State, order_list: OrderList, book: OrderBook, changes: _Changes) -> Refusal | None:
     """Lets the exits follow the entry order: in a quantity that they took from it, and in a price that it gave them."""
     entry, terms = changes[0]
     listing, exits = order_list.listing, order_list.others(entry)
@@ -176,9 +176,14 @@ def _add_exits(order_list: OrderList, book: OrderBook, changes: _Changes) -> Ref
         return None
     quantity: int = exits[0].quantity
     is_whole = quantity == listing.quantity_of_exits(entry.side, entry.quantity, entry.fees)
-    if is_whole and any(order.entered_terms().quantity == NONE for order in exits):
+    follows = is_whole and any(order.entered_terms().quantity == NONE for order in exits)
+    is_capped = (
+        state.feature_level >= CAPPED_EXITS_LEVEL and terms.quantity < entry.quantity and quantity <= entry.quantity
+    )
+    if follows or is_capped:
         fees = None if listing.settlement is None else listing.settlement.fees_of(entry.account.name)
-        quantity = listing.quantity_of_exits(entry.side, terms.quantity, fees)
+        whole: int = listing.quantity_of_exits(entry.side, terms.quantity, fees)
+        quantity = whole if follows else min(quantity, whole)
         if quantity == 0:
             return NO_LOT_FOR_EXIT
     for order in exits:

@@ -5,8 +5,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.amounts import Refusal, decimal_text
 from raftbook.engine.instrument.listing import Fees
+from raftbook.engine.ledger.funds import unknown_asset
 from raftbook.engine.trading.auction import uncross
 from raftbook.engine.trading.limits import fees_of, instrument_of, with_limits
 from raftbook.engine.trading.mass_endings import cancel_groups
@@ -22,8 +23,8 @@ from raftbook.vocabulary.codes import (
     NONE,
     TRADING,
 )
-from raftbook.vocabulary.records import Halt
-from raftbook.vocabulary.types import POWERS_OF_TEN, RESUME_LEVEL, Reason
+from raftbook.vocabulary.records import AssetRecord, Halt
+from raftbook.vocabulary.types import PLAIN_TEXTS_LEVEL, POWERS_OF_TEN, RESUME_LEVEL, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.state.order_book import OrderBook
@@ -69,17 +70,29 @@ def instrument_with_assets(state: State, command: AddInstrument) -> Instrument |
     base_asset = instrument.base_asset or instrument.quote_asset
     base, quote = state.funds.assets.get(base_asset), state.funds.assets.get(instrument.quote_asset)
     if base is None or quote is None:
-        unknown = base_asset if base is None else instrument.quote_asset
-        return Refusal(Reason.UNKNOWN_ASSET, f"add the asset {unknown} first")
+        return unknown_asset(state, base_asset if base is None else instrument.quote_asset)
     lot, decimals = instrument.lot_size, instrument.quantity_decimals
+    lot_text, is_old = decimal_text(lot, decimals), state.feature_level < PLAIN_TEXTS_LEVEL
     if not instrument.is_contract and lot * POWERS_OF_TEN[base.decimals] % POWERS_OF_TEN[decimals]:
-        return Refusal(Reason.INVALID_INSTRUMENT, f"a lot must be a whole number of units of {base.asset}")
+        detail = f"a lot of {lot_text} {_too_precise(base)}; use a larger lot_size"
+        if is_old:
+            detail = f"a lot must be a whole number of units of {base.asset}"
+        return Refusal(Reason.INVALID_INSTRUMENT, detail)
     notional, decimals = lot * instrument.tick_size, decimals + instrument.price_decimals
     if notional * POWERS_OF_TEN[quote.decimals] % POWERS_OF_TEN[decimals]:
-        return Refusal(
-            Reason.INVALID_INSTRUMENT, f"a tick times a lot must be a whole number of units of {quote.asset}"
+        tick, least = decimal_text(instrument.tick_size, instrument.price_decimals), decimal_text(notional, decimals)
+        detail = (
+            f"a tick of {tick} times a lot of {lot_text} is {least}, which {_too_precise(quote)}; "
+            "use a larger tick_size or lot_size"
         )
+        if is_old:
+            detail = f"a tick times a lot must be a whole number of units of {quote.asset}"
+        return Refusal(Reason.INVALID_INSTRUMENT, detail)
     return instrument
+
+
+def _too_precise(asset: AssetRecord) -> str:
+    return f"needs more than the {asset.decimals} decimals of {asset.asset}"
 
 
 def _without_assets(instrument: Instrument) -> Instrument:

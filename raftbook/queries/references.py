@@ -5,6 +5,7 @@ from __future__ import annotations
 from raftbook.engine.ledger.references import index_to_search, takes_new, terms_of
 from raftbook.queries import State
 from raftbook.vocabulary.records import HoldRecord
+from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 
 
 def wanted_index(state: State) -> int | None:
@@ -41,8 +42,6 @@ def last_paid_at(state: State) -> int:
     return table.queue[-1].time if table.queue else state.exchange.time if table.by_account else 0
 
 
-def paid_at(state: State, account: str, reference: str) -> int | None:
-    """The log time of the accepted payment or the ended hold with this reference, if the exchange still knows it."""
-    own = state.exchange.references.by_account.get(account)
-    known = None if own is None else own.get(reference)
-    return None if known is None or known.reason is not None else known.time
+def answer_to(state: State, account: str, reference: str) -> AnsweredTransfer | None:
+    """What the exchange remembers of a reference: a payment, a refusal, or a hold that is open or has ended."""
+    return state.exchange.references.known(account, reference)

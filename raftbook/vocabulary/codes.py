@@ -139,6 +139,7 @@ QUESTION_EDITED: Final = 55
 HOLD_CHANGED: Final = 56
 HOLD_REJECTED: Final = 57
 REFERENCES_WAIVED: Final = 58
+TRANSFER_LIST_DONE: Final = 59
 
 ORDER_FILLED: Final = 0
 """The kind of an events.OrderFilled record, which is not an event."""

@@ -25,14 +25,17 @@ from raftbook.vocabulary.commands import (
     TAIL,
     UNKNOWN_TYPE,
     AddQuestion,
+    Capture,
     Command,
     CorrectQuestion,
     CreateKey,
     EditQuestion,
+    Hold,
     LoggedCommand,
     Malformed,
     NewList,
     NewOrder,
+    Release,
     ReplaceOrder,
     SessionCommand,
     SessionLogon,
@@ -56,8 +59,9 @@ from raftbook.vocabulary.fields import (
     Word,
     fields_of,
 )
+from raftbook.vocabulary.layouts import layout_of, stored
 from raftbook.vocabulary.payment_bytes import read_payment
-from raftbook.vocabulary.records import HoldRecord, Leg
+from raftbook.vocabulary.records import MONEY_AMOUNT, HoldRecord, Leg
 from raftbook.vocabulary.stamp_bytes import (
     REFUSED,
     AdmissionRefusal,
@@ -69,6 +73,7 @@ from raftbook.vocabulary.stamp_bytes import (
 from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
+    ESCROW_LEVEL,
     FROM_HEADER,
     IDENTIFIER_PATTERN,
     LEDGER_LEVEL,
@@ -82,6 +87,7 @@ from raftbook.vocabulary.types import (
     STOPS_LEVEL,
     VENUE_LEVEL,
     WORDING_LEVEL,
+    LegType,
     Number,
     Role,
     TradingStatus,
@@ -98,12 +104,15 @@ MAX_QUESTION_BYTES: Final = 5_000
 
 As JSON, it still fits a request.
 """
-MAX_TRANSFER_LIST_BYTES: Final = 12_000
+MAX_TRANSFER_LIST_BYTES: Final = 12_200
 """The size limit of a list of transfers. Every valid one fits."""
+_MAX_BYTES_OF_PLAIN_LEGS: Final = 12_000
 _TRANSFER_LIST: Final = encode_item(COMMAND_CLASSES.index(TransferList))
 _LONG_TYPES: Final = [encode_item(COMMAND_CLASSES.index(kind)) for kind in [AddQuestion, EditQuestion]]
 WITH_ANSWERS: Final[list[Any]] = [AddQuestion, SettleQuestion, CorrectQuestion]
 """The commands that contain answers. Below WORDING_LEVEL, an answer must be a name, not free text."""
+WITH_RECORDS: Final[list[Any]] = [TransferList, Hold, Capture, Release]
+"""The commands that contain legs or a hold. These have more fields from ESCROW_LEVEL on."""
 
 _MAX_COMMAND_DEPTH: Final = 4
 _NO_QUANTITY: Final = [0, 0]
@@ -118,11 +127,14 @@ _NEW_LIST: Final[i64] = COMMAND_CLASSES.index(NewList)
 class _Form:
     """A command type's number, and the field counts that its encoding may have, in ascending order."""
 
-    __slots__ = ("counts", "number")
+    __slots__ = ("counts", "nested_at", "number")
 
     def __init__(self, number: int, counts: list[int]) -> None:
         self.number = number
         self.counts = counts
+        nested = [at for at, field in enumerate(COMMAND_FIELDS[number]) if isinstance(field.kind, Nested)]
+        self.nested_at: i64 = nested[0] if nested else -1
+        """The index of the field with legs or a hold, or -1."""
 
     def count_of(self, fields: tuple[Any, ...]) -> i64:
         least: i64 = self.counts[0]
@@ -151,6 +163,13 @@ def with_short_orders(command: NewList) -> tuple[Any, ...]:
     return (*fields[:4], short, *fields[5 : field_count(command)])
 
 
+def with_short_records(command: Command) -> tuple[Any, ...]:
+    """Returns a command's fields for encoding. Its legs, or its hold, lack the later fields that are unset."""
+    fields: tuple[Any, ...] = command
+    at = _FORMS[type(command)].nested_at
+    return fields if at < 0 or fields[at] is None else (*fields[:at], stored(fields[at]), *fields[at + 1 :])
+
+
 def encode_command(command: Command, default_not_after: int | None = None) -> bytes:
     """Canonical CBOR of a command whose fields have the right types and ranges. O(size).
 
@@ -161,6 +180,8 @@ def encode_command(command: Command, default_not_after: int | None = None) -> by
     fields: tuple[Any, ...] = command
     if form.number == _NEW_LIST:
         fields = with_short_orders(cast("NewList", command))
+    elif form.nested_at >= 0:
+        fields = with_short_records(command)
     count = form.count_of(fields)
     not_after_at: i64 = form.counts[0] - 1
     out = BytesWriter()
@@ -189,7 +210,7 @@ def decode_any(raw: bytes, feature_level: int) -> Command:
     if len(raw) > most_bytes and feature_level >= WORDING_LEVEL and raw[2:4] in _LONG_TYPES:
         most_bytes = MAX_QUESTION_BYTES
     if len(raw) > most_bytes and feature_level >= LEDGER_LEVEL and raw[2:4] == _TRANSFER_LIST:
-        most_bytes = MAX_TRANSFER_LIST_BYTES
+        most_bytes = MAX_TRANSFER_LIST_BYTES if feature_level >= ESCROW_LEVEL else _MAX_BYTES_OF_PLAIN_LEGS
     if len(raw) > most_bytes:
         return Malformed(f"longer than {most_bytes} bytes")
     try:
@@ -345,6 +366,8 @@ def first_level(command: Command) -> int:
         return WORDING_LEVEL
     if isinstance(command, CreateKey) and command.role is Role.MONEY:
         return LEDGER_LEVEL
+    if isinstance(command, TransferList) and not all(leg.is_plain for leg in command.legs):
+        return ESCROW_LEVEL
     least = max(FIRST_LEVELS.get(type(command), 1), VENUE_LEVEL if _has_value_of_venue(command) else 1)
     for level in range(NEWEST_LEVEL, max(2, least), -1):
         if field_count(command) not in field_counts(type(command), level - 1):
@@ -421,7 +444,7 @@ def _read_value(field: Field, value: object, values: list[object], feature_level
             raise _InvalidFieldError(f"{name} must be true or false")
         return value
     if isinstance(kind, Nested):
-        return _read_nested(name, kind, value)
+        return _read_nested(name, kind, value, feature_level)
     if isinstance(kind, Orders):
         return _read_orders(value, values, feature_level)
     assert isinstance(kind, Accounts)
@@ -455,22 +478,59 @@ def _read_orders(items: object, of_list: list[object], feature_level: int) -> tu
     return tuple(orders)
 
 
-def _read_nested(name: str, kind: Nested, value: object) -> object:
+def _read_nested(name: str, kind: Nested, value: object, feature_level: int) -> object:
     items = value if kind.most else [value]
     if type(items) is not list or not 0 < len(items) <= max(1, kind.most):
         raise _InvalidFieldError(f"{name} must be an array of 1 to {kind.most} {kind.noun}")
-    fields, records = _NESTED_FIELDS[kind.record], []
+    fields = (_NESTED_FIELDS if feature_level >= ESCROW_LEVEL else _NESTED_AT_LEVEL_9)[kind.record]
+    least, records = layout_of(kind.record).least, []
     for values in items:
-        if type(values) is not list or len(values) != len(fields):
+        if type(values) is not list or not least <= len(values) <= len(fields):
             raise _InvalidFieldError(f"wrong number of fields in {name}")
-        record = kind.record(*[_read(fields[at], values[at], [], NEWEST_LEVEL) for at in range(len(fields))])
-        if kind.record is Leg and (record.op is TransferType.TRANSFER) is (record.to_account is None):
-            raise _InvalidFieldError(ONLY_TRANSFERS_PAY)
+        record = kind.record(*[_read(fields[at], values[at], [], NEWEST_LEVEL) for at in range(len(values))])
+        if kind.record is Leg:
+            record = record._replace(op=LegType(record.op))
+            if (fault := fault_of_leg(record)) is not None:
+                raise _InvalidFieldError(fault[1])
         records.append(record)
     return tuple(records) if kind.most else records[0]
 
 
+def fault_of_leg(leg: Leg) -> tuple[str, str] | None:
+    """Returns a field that does not fit the leg's `op`, and the reason. Returns None for a valid leg."""
+    needed, allowed = _FIELDS_OF_LEGS[leg.op]
+    for name, value in zip(Leg._fields[2:], leg[2:], strict=True):
+        if name in needed if value is None else name not in needed and name not in allowed:
+            if name == "to_account" and leg.op <= LegType.TRANSFER:
+                return name, ONLY_TRANSFERS_PAY
+            return name, f"a leg with the op {leg.op.label} {'needs' if value is None else 'takes no'} {name}"
+    if leg.op is LegType.CAPTURE and leg.amount is not None and leg.amount.mantissa == 0:
+        return "amount", "the amount of a capture must be above 0; to pay nothing, release the hold"
+    if leg.keep_rest and leg.amount is None:
+        return "amount", "a capture with keep_rest needs the amount to pay"
+    return None
+
+
+def _plain_leg_fields() -> tuple[Field, ...]:
+    op, account, asset, amount, to_account = fields_of(Leg)[:5]
+    required = asset._replace(is_optional=False), amount._replace(is_optional=False, kind=MONEY_AMOUNT)
+    return op._replace(kind=Word(TransferType)), account, *required, to_account
+
+
+_FIELDS_OF_LEGS: Final[dict[LegType, tuple[list[str], list[str]]]] = {
+    LegType.DEPOSIT: (["asset", "amount"], []),
+    LegType.WITHDRAW: (["asset", "amount"], []),
+    LegType.TRANSFER: (["asset", "amount", "to_account"], []),
+    LegType.CAPTURE: (["hold"], ["amount", "keep_rest"]),
+    LegType.RELEASE: (["hold"], []),
+    LegType.EXTEND: (["hold", "expire_time"], []),
+}
+"""The fields that each leg needs, and those that it may also have."""
 _NESTED_FIELDS: Final[dict[Any, tuple[Field, ...]]] = {record: fields_of(record) for record in [Leg, HoldRecord]}
+_NESTED_AT_LEVEL_9: Final[dict[Any, tuple[Field, ...]]] = {
+    Leg: _plain_leg_fields(),
+    HoldRecord: fields_of(HoldRecord)[: layout_of(HoldRecord).least],
+}
 ONLY_TRANSFERS_PAY: Final = "a transfer must have a to_account, and a deposit or a withdrawal must not"
 NOT_OF_ITS_LIST: Final = "each order must have the symbol and the account of its list, and no not_after"
 

@@ -408,8 +408,9 @@ class Transfer(NamedTuple):
 
 
 class TransferList(NamedTuple):
-    """Runs deposits, withdrawals and transfers in their order, all or none. Each of these legs sees those before it.
+    """Runs its legs in their order, all or none. Each leg sees those before it.
 
+    A leg is a deposit, a withdrawal or a transfer, or it captures, releases or extends an open hold.
     The list has one `reference`, which belongs to `account`. A repeated command with that reference counts once.
     """
 

@@ -17,7 +17,7 @@ from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, w
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, TEXT, UNSIGNED, head_at, size_of_string
 from raftbook.vocabulary.codes import NONE, TRADE_BROKEN
-from raftbook.vocabulary.command_bytes import field_count, with_short_orders
+from raftbook.vocabulary.command_bytes import field_count, with_short_orders, with_short_records
 from raftbook.vocabulary.commands import COMMAND_CLASSES, Malformed, NewList, field_counts
 from raftbook.vocabulary.events import (
     EVENT_CLASSES,
@@ -365,7 +365,7 @@ def _plain(event: Event) -> object:
     if isinstance(command, NewList):
         written: Any = [number, *with_short_orders(command)]
     else:
-        written = [number, *command[: max(field_count(command), _LEAST_FIELDS[number])]]
+        written = [number, *with_short_records(command)[: max(field_count(command), _LEAST_FIELDS[number])]]
     return stored(msgspec.structs.replace(event, command=written))
 
 

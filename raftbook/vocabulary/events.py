@@ -307,7 +307,8 @@ class TransferEvent(Struct, frozen=True, array_like=True, gc=False):
     """Money came to the account, left it, or went `to_account`: `op` says which.
 
     With `duplicate`, the event answers a repeated command, and nothing changed. In a list, it is number `leg` of
-    `leg_count`, and the `reference` belongs to `list_account`. With `captured`, it pays the hold with this reference.
+    `leg_count`, and the `reference` belongs to `list_account`. With `captured`, it pays a hold: the one with this
+    reference, or in a list the one with the `hold_reference`.
     """
 
     kind: EventKind
@@ -324,10 +325,26 @@ class TransferEvent(Struct, frozen=True, array_like=True, gc=False):
     leg: Annotated[Count, Added(9)] | None = None
     leg_count: Annotated[Count, Added(9)] | None = None
     captured: Annotated[bool, Added(9)] | None = None
+    hold_reference: Annotated[Reference, Added(10)] | None = None
+
+
+class TransferListEvent(Struct, frozen=True, array_like=True, gc=False):
+    """A list of transfers has run. Only a list with a leg of 0, or a leg on a hold, ends with this event.
+
+    With `duplicate`, the event answers a repeated command, and nothing changed.
+    """
+
+    kind: EventKind
+    log_index: Index
+    timestamp: Time
+    account: Account
+    reference: Reference
+    terms: Index
+    duplicate: bool = False
 
 
 class HoldEvent(Struct, frozen=True, array_like=True, gc=False):
-    """A hold was opened, or has ended: its `status` says which.
+    """A hold was opened, has changed, or has ended.
 
     With `duplicate`, the event answers a repeated command, and nothing changed.
     """
@@ -620,6 +637,7 @@ Event = (
     | QuestionEvent
     | HoldEvent
     | WaiverEvent
+    | TransferListEvent
 )
 
 
@@ -683,6 +701,7 @@ EVENT_CLASSES: Final[tuple[type[Event], ...]] = (
     HoldEvent,  # hold_changed
     Rejection,  # hold_rejected
     WaiverEvent,  # references_waived
+    TransferListEvent,  # transfer_list_done
 )
 """The class of each event, indexed by the number of its kind."""
 

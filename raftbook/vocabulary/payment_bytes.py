@@ -14,10 +14,11 @@ from raftbook.vocabulary.cbor import ARRAY, NULL, UNSIGNED, CborReader
 from raftbook.vocabulary.commands import COMMAND_CLASSES, OF_MONEY
 from raftbook.vocabulary.fields import Amount, Field, Nested, Text, Whole, fields_of
 from raftbook.vocabulary.records import Leg
-from raftbook.vocabulary.types import MAX_DECIMALS, MOST_LEGS, Number, TextCheck, TransferType
+from raftbook.vocabulary.types import MAX_DECIMALS, MOST_LEGS, LegType, Number, TextCheck, TransferType
 
 _new_tuple: Final[Any] = tuple.__new__
-_OPS: Final = {int(op): op for op in TransferType}
+_OPS: Final = {int(op): LegType(op) for op in TransferType}
+_TRANSFER: Final = LegType.TRANSFER
 
 
 @final
@@ -57,8 +58,9 @@ def _read_leg(reader: CborReader) -> object:
         raise ValueError("not a leg")
     values: list[object] = [_OPS[reader.head(UNSIGNED)]]
     values += [field.read(reader) for field in _OF_LEG]
-    if (values[0] is TransferType.TRANSFER) is (values[-1] is None):
-        raise ValueError("only a transfer has a payee")
+    if values[2] is None or values[3] is None or (values[0] is _TRANSFER) is (values[4] is None):
+        raise ValueError("not the fields of its op")
+    values += [None, None, None]
     return _new_tuple(Leg, values)
 
 
@@ -74,7 +76,7 @@ class _Form:
         self.short: int = kind._fields.index("searched_index")
 
 
-_OF_LEG: Final = [_Reader(field) for field in fields_of(Leg)[1:]]
+_OF_LEG: Final = [_Reader(field) for field in fields_of(Leg)[1:5]]
 _FORMS: Final = {COMMAND_CLASSES.index(kind): _Form(kind) for kind in OF_MONEY}
 
 

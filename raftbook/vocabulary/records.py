@@ -20,6 +20,7 @@ from raftbook.vocabulary.fields import (
     Duration,
     Explanation,
     Fee,
+    Flag,
     Holidays,
     Index,
     Invitation,
@@ -51,13 +52,13 @@ from raftbook.vocabulary.types import (
     AdjustmentType,
     FeeAsset,
     HoldStatus,
+    LegType,
     Number,
     Role,
     SelfTradePrevention,
     SelfTrades,
     SessionType,
     TradingStatus,
-    TransferType,
 )
 
 
@@ -229,20 +230,42 @@ class NodeRecord(NamedTuple):
 MONEY_AMOUNT: Final = Amount("The amount of the asset.", "100.00")
 
 
-class Leg(NamedTuple):
-    """One deposit, withdrawal or transfer of a list. Only a transfer has a `to_account`."""
+_OF_LEG: Final = Amount(
+    "The amount of the asset. A deposit, withdrawal or transfer of 0 does nothing. A capture pays all that is held by "
+    "default.",
+    "100.00",
+    lowest=0,
+)
 
-    op: TransferType
+
+class Leg(NamedTuple):
+    """One step of a list of transfers.
+
+    A deposit, withdrawal or transfer has an `asset` and an `amount`. Only a transfer has a `to_account`. A capture,
+    release or extend names an open `hold` of the `account`.
+    """
+
+    op: LegType
     account: Account
-    asset: Asset
-    amount: Annotated[Number, MONEY_AMOUNT]
+    asset: Asset | None = None
+    amount: Annotated[Number, _OF_LEG] | None = None
     to_account: Account | None = None
+    hold: Annotated[Reference, Added(10, "The reference of the hold to capture, release or extend.")] | None = None
+    keep_rest: Annotated[bool, Flag(), Added(10, "A capture pays its `amount`, and the rest stays held.")] | None = None
+    expire_time: Annotated[Time, Added(10, "The new expiry that an extend sets.")] | None = None
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether this is a deposit, withdrawal or transfer that moves money. Level 9 has only such legs."""
+        return self.hold is None and self.amount is not None and self.amount.mantissa > 0
 
 
 class HoldRecord(NamedTuple):
     """Money of `account` that is set aside. A capture pays `to_account`. Without one, it withdraws the money.
 
-    A hold that has ended has `ended_at`. If it was captured, it has the `captured_amount`, and the rest is free again.
+    `amount` and `expire_time` keep their first values. From feature level 10 on, `held_amount` is what is still held,
+    and `expires_at` is the present expiry. `captured_amount` is the sum of all captures, and `captured_in_parts` says
+    that one had `keep_rest`. A hold that has ended has `ended_at`, and its rest is free again.
     """
 
     account: Account
@@ -255,6 +278,23 @@ class HoldRecord(NamedTuple):
     expire_time: Time | None = None
     captured_amount: Annotated[Number, MONEY_AMOUNT] | None = None
     ended_at: Time | None = None
+    held_amount: Annotated[Number, MONEY_AMOUNT._replace(lowest=0), Added(10)] | None = None
+    expires_at: Annotated[Time, Added(10)] | None = None
+    captured_in_parts: Annotated[bool, Flag(), Added(10)] | None = None
+
+    @property
+    def held_units(self) -> int:
+        """What an open hold still holds, at any feature level."""
+        return (self.held_amount or self.amount).mantissa
+
+    @property
+    def due_time(self) -> int | None:
+        """The present expiry, at any feature level."""
+        return self.expires_at or self.expire_time
+
+    def with_present_terms(self) -> HoldRecord:
+        """Returns an unchanged open hold with the fields of feature level 10."""
+        return self._replace(held_amount=self.amount, expires_at=self.expire_time)
 
 
 class AssetRecord(NamedTuple):

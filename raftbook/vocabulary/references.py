@@ -23,7 +23,14 @@ def terms_of_transfer(op: TransferType, asset: str, amount: Number, to_account: 
 
 
 def terms_of_list(legs: Iterable[Leg]) -> int:
-    return _digest([(leg.op, leg.account, leg.asset, leg.amount.in_lowest_terms(), leg.to_account) for leg in legs])
+    return _digest([_terms_of_leg(leg) for leg in legs])
+
+
+def _terms_of_leg(leg: Leg) -> tuple[object, ...]:
+    amount = None if leg.amount is None else leg.amount.in_lowest_terms()
+    if leg.hold is None:
+        return leg.op, leg.account, leg.asset, amount, leg.to_account
+    return leg.op, leg.account, leg.hold, amount, leg.keep_rest, leg.expire_time
 
 
 def terms_of_hold(hold: HoldRecord) -> int:

@@ -60,7 +60,6 @@ from raftbook.vocabulary.records import (
 from raftbook.vocabulary.types import (
     ALL_ACCOUNTS,
     IDENTIFIER_PATTERN,
-    LEDGER_LEVEL,
     MAX_DECIMALS,
     MAX_INTEGER,
     MOST_ACCOUNTS_OF_KEY,
@@ -566,9 +565,9 @@ def read_row[T](kind: type[T], data: object, level: int) -> T:
 _HoldRow: Final = _tuple_row(HoldRecord, amount=tuple[Positive, _Decimals])
 
 
-def read_hold(data: object) -> HoldRecord:
+def read_hold(data: object, level: int) -> HoldRecord:
     """Reads a hold, and checks its fields. Raises ValueError."""
-    read_row(_HoldRow, data, LEDGER_LEVEL)
+    read_row(_HoldRow, data, level)
     return convert(data, HoldRecord)
 
 

@@ -97,8 +97,17 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """The most voters in a cluster. Each one adds a disk and a link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 9
+NEWEST_LEVEL: Final = 10
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
+
+ESCROW_LEVEL: Final = 10
+"""From this feature level on, a list of transfers can change holds, and no young refusal is forgotten."""
+
+CAPPED_EXITS_LEVEL: Final = 10
+"""From this feature level on, a replace that lowers an entry order also lowers exits that name their quantity."""
+
+PLAIN_TEXTS_LEVEL: Final = 10
+"""From this feature level on, the refusals about assets and held money name their cause and the next step."""
 
 STOPS_LEVEL: Final = 9
 """From this feature level on, a partial fill lowers exits and stops, and a stop that would run at once is refused."""
@@ -484,6 +493,17 @@ class TransferType(_LabelledEnum):
     TRANSFER = codes.TRANSFER
 
 
+class LegType(_LabelledEnum):
+    """The `op` of a leg in a list of transfers. The last three act on an open hold."""
+
+    DEPOSIT = codes.DEPOSIT
+    WITHDRAW = codes.WITHDRAW
+    TRANSFER = codes.TRANSFER
+    CAPTURE = 4
+    RELEASE = 5
+    EXTEND = 6
+
+
 class HoldStatus(_LabelledEnum):
     OPEN = 1
     CAPTURED = 2
@@ -614,6 +634,7 @@ class EventKind(_LabelledEnum):
     HOLD_CHANGED = codes.HOLD_CHANGED
     HOLD_REJECTED = codes.HOLD_REJECTED
     REFERENCES_WAIVED = codes.REFERENCES_WAIVED
+    TRANSFER_LIST_DONE = codes.TRANSFER_LIST_DONE
 
 
 class Reason(StrEnum):
@@ -682,6 +703,9 @@ class Reason(StrEnum):
     UNKNOWN_HOLD = "unknown_hold"
     HOLD_ENDED = "hold_ended"
     TOO_MANY_HOLDS = "too_many_holds"
+    HOLD_NOT_OPEN = "hold_not_open"
+    CAPTURED_IN_PARTS = "captured_in_parts"
+    HOLD_NEVER_EXPIRES = "hold_never_expires"
     # Refusals of the commands of sessions. Only nodes get them.
     UNKNOWN_SESSION = "unknown_session"
     STALE_CONNECTION = "stale_connection"

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from decimal import Decimal
+from pathlib import Path
 from uuid import UUID
 
 import pytest
@@ -89,9 +91,52 @@ def test_the_command_line_says_what_has_moved(tmp_path):
         assert "captured" in run("holds", *deal)
         assert "--reference" in run("capture", "--account", "7")
         assert "transfer 8 5 GOLD" in run("transfer-list", "withdraw 3 ORE", "8 transfer 5 GOLD to 7", "--account", "7")
-        assert "'3 ORE' is no leg" in run("transfer-list", "3 ORE", "--account", "7")
+        assert "'3 ORE' is not a leg" in run("transfer-list", "3 ORE", "--account", "7")
         hold = GAME[3] | {"op": "hold", "amount": "2", "reference": "new", "expire_time": "2099-01-02T00:00:00Z"}
         capture = {"op": "capture", "account": "7", "reference": "new", "amount": "1"}
         craft = {"op": "transfer_list", "account": "7", "reference": "craft", "legs": [{**CRAFT[1], "amount": 1}]}
         (file := tmp_path / "payments.jsonl").write_text("\n".join(map(json.dumps, [*GAME[3:], hold, capture, craft])))
         assert "3 accepted, 2 duplicate" in run("submit", "--file", str(file))
+
+
+def pay_out_of_the_guide():
+    blocks = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "docs/money.md").read_text(), re.DOTALL)
+    names = {"raftbook": raftbook}
+    exec(next(block for block in blocks if "def pay_out" in block), names)
+    return names["pay_out"]
+
+
+@pytest.mark.parametrize(
+    ("fee", "status", "paid"), [("2.50", "active", "47.50"), (0, "active", "50.00"), (3, "blocked", "50.00")]
+)
+def test_the_escrow_of_the_guide_pays_once(venue, fee, status, paid):
+    venue.add_asset("EUR", 2)
+    venue.deposit(7, "EUR", 100, reference="in")
+    deal = UUID(int=7)
+    venue.hold(7, "EUR", 50, reference=deal, to_account=8, expire_time=FRIDAY)
+    later = {"op": "extend", "hold": deal, "expire_time": FRIDAY.replace(year=2100)}
+    raftbook.accepted(venue.transfer_list(7, [later], reference="dispute"))
+    venue.set_account_status(8, status)
+    for _ in range(2):
+        pay_out_of_the_guide()(venue, deal, 7, 8, fee)
+    assert [one["balance"] for one in venue.balances(account=8)] == [paid]
+    payment = venue.payment(account=8, owner=7, reference=deal)
+    assert (payment["status"], payment["hold"]["expires_at"]) == ("captured", later["expire_time"].timestamp() * 10**9)
+    assert payment["transfers"] == venue.transfers(account=8, owner=7, reference=deal) != []
+
+
+def test_the_command_line_pays_a_hold_in_parts_and_finds_them():
+    def run(*arguments):
+        finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table", "--account", "7"])
+        return " ".join(finished.output.split())
+
+    with served_node(*GAME) as url:
+        run("hold", "50", "GOLD", "--to", "8", "--reference", "deal", "--expire-time", "2098-01-01T00:00:00Z")
+        paid = run("transfer-list", "capture 20 of deal keep-rest", "extend deal until 2099-01-01T00:00:00Z")
+        assert "open, 20 captured, 30 still held, until 2099-01-01 00:00:00 UTC" in paid
+        assert "2099-01-01" in run("holds")
+        assert "released, 20 captured" in run("transfer-list", "release deal")
+        assert "hold_not_open" in run("transfer-list", "capture deal", "--reference", "late")
+        assert re.match("deal of 7: released .* transfer 7 20 GOLD .* to 8 from the hold deal$", run("payment", "deal"))
+        assert re.match(r"late of 7: refused at .* UTC \(hold_not_open", run("payment", "late"))
+        assert run("payment", "never") == "never of 7: not found"

@@ -46,6 +46,7 @@ from raftbook.engine import (
     Trade,
     TradeBroken,
     TransferEvent,
+    TransferListEvent,
 )
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.records import SessionRecord
@@ -173,12 +174,19 @@ def _words_of_money(event: Event) -> list[str]:
             words += [f"to {event.to_account}"] if event.to_account else []
             words += [f"(leg {event.leg} of {event.leg_count} of {event.list_account})"] if event.leg else []
             words += ["(captured)"] if event.captured else []
+            words += [f"from {event.hold_reference}"] if event.hold_reference else []
+        case TransferListEvent():
+            words += ["duplicate"] if event.duplicate else []
+            words.append(f"{event.reference} of {event.account}")
         case HoldEvent(hold=hold):
             words += ["duplicate"] if event.duplicate else []
             words.append(f"{hold.reference}: {hold.account} {_amount(hold.amount)} {hold.asset}")
             words += [f"to {hold.to_account}"] if hold.to_account else []
             words.append(hold.status.label)
             words += [_amount(hold.captured_amount)] if hold.captured_amount else []
+            words += ["in parts"] if hold.captured_in_parts else []
+            words += [f"({_amount(hold.held_amount)} held)"] if hold.held_amount and hold.ended_at is None else []
+            words += [f"until {hold.expires_at}"] if hold.expires_at else []
         case FeesEvent():
             fees = (_decimal_text(fee, FEE_DECIMALS) for fee in (event.maker_fee, event.taker_fee))
             words.append("maker {}, taker {}".format(*fees))

@@ -69,7 +69,7 @@ from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import COMMANDS, TAIL
 from raftbook.vocabulary.fields import Accounts, Amount, Field, Flag, Items, Whole, Word, fields_of
 from raftbook.vocabulary.references import terms_of_transfer
-from raftbook.vocabulary.types import DAY_NS, TransferType
+from raftbook.vocabulary.types import DAY_NS, LegType, TransferType
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -110,10 +110,19 @@ def parse_command(line: str) -> Command:
 def _transfer_list(head: str, legs: str) -> TransferList:
     account, _, *terms = head.split()
     whole = parse_command(" ".join([account, "releases", *terms]))
-    parts = [parse_command(f"{leg} ref=leg") for leg in legs.split(",")]
-    ops = [TransferType[type(part).__name__.upper()] for part in parts]
-    found = [Leg(op, *part[:3], getattr(part, "to_account", None)) for op, part in zip(ops, parts, strict=True)]
-    return TransferList(account, whole.reference, tuple(found), whole.not_after)
+    return TransferList(account, whole.reference, tuple(map(_leg, legs.split(","))), whole.not_after)
+
+
+def _leg(text: str) -> Leg:
+    """A payment without its reference, or `ann captures 5 hold=h keep_rest`, `ann extends hold=h expire=9`."""
+    named = dict(word.split("=") for word in text.split() if "=" in word)
+    if "hold" not in named:
+        part = parse_command(f"{text} ref=leg")
+        return Leg(LegType[type(part).__name__.upper()], *part[:3], getattr(part, "to_account", None))
+    account, verb, *terms = (word for word in text.split() if "=" not in word)
+    amount = parse_command(f"{account} captures {terms[0]} ref=leg").amount if terms else None
+    op, expire_time = LegType[verb.removesuffix("s").upper()], _optional(named, "expire", parse_time)
+    return Leg(op, account, None, amount, None, named["hold"], "keep_rest" in terms or None, expire_time)
 
 
 def _by_fields(kind: type[Command], named: dict[str, str]) -> Command:

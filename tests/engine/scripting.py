@@ -241,7 +241,7 @@ class Session:
             order.expire_time for order in orders if order.status in LIVE_STATUSES and order.expire_time is not None
         ]
         expiries += [account.cancel_at for account in self.exchange.accounts.values() if account.cancel_at is not None]
-        expiries += [hold.expire_time for hold in self.exchange.holds() if hold.expire_time is not None]
+        expiries += [hold.due_time for hold in self.exchange.holds() if hold.due_time is not None]
         idle = [session.idle_since for session in self.exchange.sessions.records()]
         expiries += [since + 7 * DAY_NS for since in idle if since is not None]
         expiries += [step.time for step in self.exchange.timetable.steps.values()]

@@ -361,6 +361,7 @@ class TestInvariantCheck:
                 "transfers are in the order of log time",
             ),
             (f"{LEDGER}; f.refusals.add(f.queue[0])", "a refused reference is not in use"),
+            (f"{LEDGER}; exchange.add_hold(hold._replace(captured_amount=hold.amount))", "all that was not captured"),
             (f"{LEDGER}; exchange.add_hold(hold._replace(expire_time=0))", "a hold ends when its time has come"),
             (
                 f"{LEDGER}; exchange.add_hold(hold._replace(reference=[*f.by_account['alice']][0]))",
@@ -389,7 +390,7 @@ class TestInvariantCheck:
         alice = exchange.registry.accounts["alice"]
         names = {"exchange": exchange, "alice": alice, "bid": alice.open_orders[b"bid"], "AccountRecord": AccountRecord}
         names["Reason"] = Reason
-        names["hold"] = HoldRecord("alice", "h", "USD", Number(0, 0), HoldStatus.OPEN, 0)
+        names["hold"] = HoldRecord("alice", "h", "USD", Number(1, 0), HoldStatus.OPEN, 0)
         names["invited"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, invitation="a")
         names["signer"] = NodeRecord("n", "n:1", "n:2", is_voter=False, added_at=1, signing_key="A" * 43)
         names["twin"] = NodeRecord("m", "m:1", "m:2", is_voter=False, added_at=1, signing_key="A" * 43)

@@ -23,6 +23,7 @@ from raftbook.engine import (
     SetCredit,
     TransferEvent,
     TransferList,
+    TransferListEvent,
     WaiveReferences,
     Withdraw,
 )
@@ -46,9 +47,14 @@ def searched(command, history, up_to, now):
         last = events[-1]
         if last.log_index > up_to or now > last.timestamp + TRANSFERS_KEPT_NS or getattr(last, "duplicate", True):
             continue
-        if isinstance(last, HoldEvent) and last.hold.ended_at and last.hold[:2] == name:
-            hold = {"hold": last.hold} if "hold" in command._fields else {}
-            command = command._replace(found_terms=terms_of_hold(last.hold), **hold)
+        ended = [
+            one.hold for one in events if isinstance(one, HoldEvent) and one.hold.ended_at and one.hold[:2] == name
+        ]
+        if ended:
+            hold = {"hold": ended[0]} if "hold" in command._fields else {}
+            command = command._replace(found_terms=terms_of_hold(ended[0]), **hold)
+        elif isinstance(last, TransferListEvent) and (last.account, last.reference) == name:
+            command = command._replace(found_terms=last.terms)
         elif isinstance(last, TransferEvent) and (last.list_account or last.account, last.reference) == name:
             legs = [Leg(one.op, one.account, one.asset, one.amount, one.to_account) for one in events]
             single = terms_of_transfer(last.op, last.asset, last.amount, last.to_account)
@@ -75,9 +81,11 @@ def ledger_life(seed):
     before = [draw.choice((Deposit, Withdraw))("ann", MONEY, Number(n, 0), f"pay-{n}") for n in range(2, 40)]
     for command in (RaiseLevel(8), AddAsset(MONEY, MONEY_DECIMALS), *before, RaiseLevel(9)):
         history += [one.events for one in both.apply(now, [command])]
-    for step in range(500):
+    for step in range(600):
         now += draw.choices((0, SECOND_NS, 16 * DAY_NS), (150, 150, 1))[0]
-        command = of_the_operator(draw, step) if draw.random() < 0.05 else draw.choice(flows).command(now)
+        flow = draw.choice(flows)
+        command = of_the_operator(draw, step) if draw.random() < 0.05 else flow.command(now, 9 if step < 130 else 10)
+        command = RaiseLevel(10) if step == 150 else command
         if isinstance(command, OF_MONEY) and draw.random() < 0.95:
             up_to = max(0, both.exchange.log_index - draw.choices((0, 30, 300), (8, 4, 1))[0])
             command = searched(command, history, up_to, now)
@@ -99,6 +107,8 @@ def test_no_payment_counts_twice_though_the_exchange_forgets_young_references():
     reached = ledger_life(1) + ledger_life(2)
     wanted = [
         *(f"transfer_rejected: {reason}" for reason in ("too_many_transfers", "duplicate_reference")),
+        *(f"transfer_rejected: {reason}" for reason in ("hold_not_open", "hold_never_expires", "expired")),
+        *("hold_rejected: captured_in_parts", "transfer_list_done"),
         *(f"hold_rejected: {reason}" for reason in ("unknown_hold", "hold_ended", "quantity_too_large")),
     ]
     assert [name for name in wanted if not reached[name]] == []

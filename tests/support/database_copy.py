@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import sqlite3
 from collections import Counter
 from decimal import Decimal
@@ -24,8 +25,22 @@ def _exact(what, rows):
     )
 
 
+def as_version_4(database):
+    """Makes the copy one that release 0.15.0 wrote."""
+    of_holds = ("held_amount", "expires_at", "captured_in_parts", "expires_at_ns")
+    for table, added in (("transfers", ["hold_reference"]), ("ledger", ["owner"]), ("holds", of_holds)):
+        if isinstance(database, sqlite3.Connection):
+            ((view,),) = database.execute(f"SELECT sql FROM sqlite_master WHERE name = '{table}_numeric'")
+            database.execute(f"DROP VIEW {table}_numeric")
+            database.execute(re.sub(rf', [^,]*"{added[0]}".* FROM ', " FROM ", view))
+        for column in added:
+            database.execute(f"ALTER TABLE {table} DROP COLUMN {column}")
+    database.execute("UPDATE raftbook_position SET version = 4")
+
+
 def as_version_3(database):
     """Makes the copy one that releases 0.8.0 to 0.14.0 wrote."""
+    as_version_4(database)
     added = ("list_account", "leg", "captured")
     if isinstance(database, sqlite3.Connection):
         ((view,),) = database.execute("SELECT sql FROM sqlite_master WHERE name = 'transfers_numeric'")

@@ -13,6 +13,7 @@ from raftbook.engine import (
     HoldRecord,
     HoldStatus,
     Leg,
+    LegType,
     RefundQuestion,
     Release,
     TransferList,
@@ -88,7 +89,6 @@ from raftbook.vocabulary.types import (
     Side,
     TimeInForce,
     TradingStatus,
-    TransferType,
     Weekday,
 )
 
@@ -321,11 +321,19 @@ new_nodes = built(
 )
 references = st.from_regex(r"[!-~]{1,64}", fullmatch=True)
 search, payees = (optional_times, optional_times), st.none() | identifiers
-legs = built(Leg, st.just(TransferType.TRANSFER), identifiers, symbols, numbers, identifiers) | built(
-    Leg, st.sampled_from((TransferType.DEPOSIT, TransferType.WITHDRAW)), identifiers, symbols, numbers, st.none()
+nothing = st.none()
+of_payment, on_hold = (identifiers, symbols, numbers_from_zero), (identifiers, nothing)
+legs = st.one_of(
+    built(Leg, st.just(LegType.TRANSFER), *of_payment, identifiers, *[nothing] * 3),
+    built(Leg, st.sampled_from((LegType.DEPOSIT, LegType.WITHDRAW)), *of_payment, *[nothing] * 4),
+    built(Leg, st.just(LegType.CAPTURE), *on_hold, optional_numbers, nothing, references, nothing, nothing),
+    built(Leg, st.just(LegType.CAPTURE), *on_hold, numbers, nothing, references, st.just(True), nothing),
+    built(Leg, st.just(LegType.RELEASE), *on_hold, nothing, nothing, references, nothing, nothing),
+    built(Leg, st.just(LegType.EXTEND), *on_hold, nothing, nothing, references, nothing, positive_integers),
 )
 terms_of_holds = identifiers, references, symbols, numbers, st.sampled_from(HoldStatus), positive_integers
-holds = built(HoldRecord, *terms_of_holds, payees, optional_times, optional_numbers, optional_times)
+of_level_10 = st.none() | numbers_from_zero, optional_times, st.sampled_from((None, True))
+holds = built(HoldRecord, *terms_of_holds, payees, optional_times, optional_numbers, optional_times, *of_level_10)
 found_holds = st.none() | holds
 of_money: st.SearchStrategy[Command] = st.one_of(
     built(AddAsset, symbols, decimals, not_after),

@@ -9,12 +9,12 @@ from typing import Annotated, Any, Final
 import typer
 
 from cli.common import options
-from cli.common.access import Access, read_table, talk
+from cli.common.access import Access, own_words_for_gaps, read_table, talk
 from cli.common.diagnosis import of_account
 from cli.common.submission import submit_and_report, submits, with_plain_numbers
-from cli.display.errors import WrongUsageError
+from cli.display.errors import WrongUsageError, tell_gap
 from cli.display.output import print_result, wants_table
-from cli.display.render import ASSETS, BALANCES
+from cli.display.render import ASSETS, BALANCES, payment_lines
 from cli.display.spreadsheet import BALANCE_COLUMNS, HOLD_COLUMNS, MONEY_COLUMNS, POSITION_COLUMNS, print_rows
 from cli.display.tables import FittingTable
 from cli.display.venue import HOLDS, MONEY, POSITIONS
@@ -30,10 +30,15 @@ TRANSFER: Final = {
     "Default: a random one.",
 }
 _OF_HOLD: Final = "The reference of the hold."
-_LEGS: Final = '"deposit 1 SWORD", "withdraw 3 ORE" or "transfer 10 GOLD to bob"'
-_LEG: Final = re.compile(
-    r"(?:(?P<account>\S+) )?(?P<op>deposit|withdraw|transfer) (?P<amount>\S+) (?P<asset>\S+)"
-    r"(?: to (?P<to_account>\S+))?"
+_LEGS: Final = (
+    '"deposit 1 SWORD", "withdraw 3 ORE", "transfer 10 GOLD to bob", "capture deal-7", "capture 30 of deal-7", '
+    '"capture 30 of deal-7 keep-rest", "release deal-7" or "extend deal-7 until 2027-11-30T16:00:00Z"'
+)
+_FORMS_OF_LEGS: Final = (
+    r"(?P<op>deposit|withdraw|transfer) (?P<amount>\S+) (?P<asset>\S+)(?: to (?P<to_account>\S+))?",
+    r"(?P<op>capture) (?P<amount>\S+) of (?P<hold>\S+)(?P<keep_rest> keep-rest)?",
+    r"(?P<op>capture|release) (?P<hold>\S+)",
+    r"(?P<op>extend) (?P<hold>\S+) until (?P<expire_time>.+)",
 )
 
 
@@ -138,7 +143,7 @@ def transfer_list(
     access: Access,
     output: options.Output = None,
 ) -> None:
-    """Runs deposits, withdrawals and transfers in their order, all or none.
+    """Runs deposits, withdrawals, transfers and changes of open holds in their order, all or none.
 
     A leg is for the list's account, unless it begins with another, as in "bob transfer 1 SWORD to ann".
     """
@@ -146,10 +151,12 @@ def transfer_list(
     submit_and_report(TransferList, {**fields, "legs": read}, access=access, output=output)
 
 
-def _leg(text: str) -> dict[str, str]:
-    if (found := _LEG.fullmatch(" ".join(text.split()))) is None:
-        raise WrongUsageError(f"{text!r} is no leg; write each in quotes, as {_LEGS}")
-    return {name: value for name, value in found.groupdict().items() if value is not None}
+def _leg(text: str) -> dict[str, object]:
+    for form in _FORMS_OF_LEGS:
+        if found := re.fullmatch(rf"(?:(?P<account>\S+) )?{form}", " ".join(text.split())):
+            leg: dict[str, object] = {name: value for name, value in found.groupdict().items() if value is not None}
+            return leg | {"keep_rest": True} if "keep_rest" in leg else leg
+    raise WrongUsageError(f"{text!r} is not a leg; write each in quotes, as {_LEGS}")
 
 
 @app.command()
@@ -168,6 +175,25 @@ def holds(
     names |= {"to_account": options.or_unset(to_account), **read._asdict()}
     found = read_table(access, lambda client: of_account(client, account or to_account, client.holds(**names)))
     print_result(found, output, partial(FittingTable, "holds", HOLDS), partial(print_rows, HOLD_COLUMNS))
+
+
+@app.command()
+@options.grouped
+def payment(
+    *,
+    reference: str = typer.Argument(metavar="REFERENCE", help="The reference of the payment, the list or the hold."),
+    account: str | None = options.text("--account", "ACCOUNT", "The account that asks."),
+    owner: str | None = options.text("--owner", "ACCOUNT", "The reference's owner, if that is another account."),
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows what became of a payment or a hold: accepted, refused, open, captured, released, expired, or not found."""
+    names: dict[str, Any] = {"account": options.or_unset(account), "owner": options.or_unset(owner), **read._asdict()}
+    with own_words_for_gaps():
+        found = talk(access, lambda client: client.payment(reference=reference, **names))
+    tell_gap(found.get("complete_from", 0))
+    print_result(dict(found), output, payment_lines)
 
 
 submits(

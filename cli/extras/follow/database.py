@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
+from typing import Final
 
 from cli.display.tables import Json
 from cli.extras.follow.drivers import Driver
@@ -23,6 +24,18 @@ from cli.extras.follow.tables import (
     rows_in,
 )
 from raftbook.errors import DatabaseError
+
+_SET_OWNERS: Final = """
+    UPDATE ledger SET "owner" = (
+        SELECT CASE WHEN min(coalesce(t.list_account, t.account)) = max(coalesce(t.list_account, t.account))
+            THEN min(coalesce(t.list_account, t.account)) END
+        FROM transfers t
+        WHERE t.account IN (ledger.account, ledger.other_account) AND t."timestamp" = ledger."timestamp"
+            AND t.log_index = ledger.log_index AND t.reference = ledger.reference AND t.op = ledger.cause
+            AND (t.account = ledger.account OR t.to_account = ledger.account)
+    ) WHERE "owner" IS NULL AND cause IN ('deposit', 'withdraw', 'transfer')
+"""
+"""Gives older ledger lines the owner of their reference, unless two owners fit."""
 
 
 def _quoted(columns: Iterable[str]) -> str:
@@ -109,6 +122,7 @@ class Database:
                 self._mark_refunded(symbol for (symbol,) in refunds)
                 if missed is not None:
                     self._add_missed(position, missed)
+                self._driver.execute(_SET_OWNERS)
 
     def _add_missed(self, position: Position, missed: Missed) -> None:
         driver = self._driver

@@ -14,17 +14,18 @@ from typing import Any, Final, NamedTuple
 from cli.display.spreadsheet import COLUMNS, Kind, kinds_of_columns
 from cli.display.tables import Json
 
-VERSION: Final = 4
+VERSION: Final = 5
 """The schema version. A release that changes the tables increases it, and upgrades older tables."""
 ADDED: Final = {
     "trades": {"corrected": 2},
     "fills": {"corrected": 2, "refunded": 3},
-    "transfers": {"list_account": 4, "leg": 4, "captured": 4},
+    "transfers": {"list_account": 4, "leg": 4, "captured": 4, "hold_reference": 5},
+    "holds": {"held_amount": 5, "expires_at": 5, "captured_in_parts": 5, "expires_at_ns": 5},
     "settlements": {"corrected_price": 2, "refunded": 3},
-    "ledger": {"adjustment_id": 2, "explanation": 2, "dividend_asset": 2},
+    "ledger": {"adjustment_id": 2, "explanation": 2, "dividend_asset": 2, "owner": 5},
 }
 """Columns added after version 1, as {table: {column: schema version}}. Version 2 also added SQLite's views."""
-LEVELS: Final = {1: 8, 2: 8, 3: 8, 4: 9}
+LEVELS: Final = {1: 8, 2: 8, 3: 8, 4: 9, 5: 10}
 """For each version, the highest feature level whose rows its tables hold in full."""
 ADDED_TABLES: Final = {"holds": 4}
 POSITION: Final = "raftbook_position"

@@ -19,6 +19,7 @@ from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.types import (
     ASSET_CORRECTION_LEVEL,
     MAX_INTEGER,
+    PLAIN_TEXTS_LEVEL,
     Number,
     Reason,
 )
@@ -57,10 +58,17 @@ def _is_in_use(state: State, asset: str) -> bool:
     return asset in state.catalog.base_assets or asset in state.catalog.quote_assets
 
 
+def unknown_asset(state: State, asset: str) -> Refusal:
+    if state.feature_level < PLAIN_TEXTS_LEVEL:
+        return Refusal(Reason.UNKNOWN_ASSET, f"add the asset {asset} first")
+    detail = f"no asset is named {asset}; check its spelling and its case, and add it only if it is a new one"
+    return Refusal(Reason.UNKNOWN_ASSET, detail)
+
+
 def units_of(state: State, asset: str, number: Number) -> int | Refusal:
     record = state.funds.assets.get(asset)
     if record is None:
-        return Refusal(Reason.UNKNOWN_ASSET, f"add the asset {asset} first")
+        return unknown_asset(state, asset)
     units = number.to_units(record.decimals)
     if units is None:
         return Refusal(Reason.QUANTITY_TOO_PRECISE, f"{asset} has {record.decimals} decimals")

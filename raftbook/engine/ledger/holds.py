@@ -1,11 +1,11 @@
 # Compiled with mypyc.
-"""Holds: money that stays its owner's, but is set aside until it is captured, released or expires (rule 84)."""
+"""Holds: money that stays its owner's, but is set aside until it is captured, released or expires (rules 84, 87)."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.amounts import Balance, Refusal
 from raftbook.engine.ledger.funds import amount_text, units_of
 from raftbook.engine.ledger.references import (
     DUPLICATE,
@@ -23,7 +23,7 @@ from raftbook.vocabulary.command_bytes import encode_command
 from raftbook.vocabulary.commands import Capture, Hold, Release
 from raftbook.vocabulary.records import HoldRecord
 from raftbook.vocabulary.references import terms_of_hold
-from raftbook.vocabulary.types import HoldStatus, Number, Reason, TransferType
+from raftbook.vocabulary.types import ESCROW_LEVEL, PLAIN_TEXTS_LEVEL, HoldStatus, Number, Reason, TransferType
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
@@ -34,6 +34,11 @@ _UNKNOWN: Final = Refusal(
     Reason.UNKNOWN_HOLD, "the account has no hold with this reference; if it is still on its way, send this again later"
 )
 _NO_HOLD: Final = Refusal(Reason.UNKNOWN_HOLD, "this reference is that of a refused hold, or of another payment")
+_IN_PARTS: Final = Refusal(
+    Reason.CAPTURED_IN_PARTS,
+    "a part of this hold was captured, so a repeat of a plain capture could not be told from a new one; capture the "
+    "rest in a list with a reference of its own, or release it",
+)
 
 
 def hold(state: State, command: Hold) -> None:
@@ -44,7 +49,7 @@ def hold(state: State, command: Hold) -> None:
     finding = look_up(state, command, asked)
     if finding is NEW:
         if (refusal := _open(state, command)) is None:
-            forget_covered(state, command, 2)
+            forget_covered(state, command)
         else:
             refuse_new(state, asked, refusal)
         return
@@ -67,7 +72,7 @@ def _open(state: State, command: Hold) -> Refusal | None:
     if isinstance(units, Refusal):
         return units
     if command.expire_time is not None and command.expire_time <= state.writer.time:
-        return Refusal(Reason.EXPIRED, "its expire_time has passed")
+        return expiry_has_passed(state, command.expire_time)
     refusal = refusal_of_payer(state, name, asset, units)
     if refusal is not None:
         return refusal
@@ -76,9 +81,17 @@ def _open(state: State, command: Hold) -> Refusal | None:
         detail = f"the account may have {most} open holds, as its max_open_orders says; capture or release one first"
         return Refusal(Reason.TOO_MANY_HOLDS, detail)
     record = _record(state, command, Number(units, funds.assets[asset].decimals))
+    if state.feature_level >= ESCROW_LEVEL:
+        record = record.with_present_terms()
     state.add_hold(record)
     state.writer.changed(HOLD_CHANGED, record, False)
     return None
+
+
+def expiry_has_passed(state: State, expire_time: int) -> Refusal:
+    if state.feature_level < PLAIN_TEXTS_LEVEL:
+        return Refusal(Reason.EXPIRED, "its expire_time has passed")
+    return Refusal(Reason.EXPIRED, f"expire_time {expire_time} is not in the future; it counts nanoseconds since 1970")
 
 
 def end_hold(state: State, command: Capture | Release) -> None:
@@ -89,9 +102,16 @@ def end_hold(state: State, command: Capture | Release) -> None:
     elif state.is_late(command.not_after):
         _refuse(state, command, Refusal(Reason.SUBMISSION_EXPIRED, None), record)
     elif isinstance(command, Release):
-        _end(state, record, HoldStatus.RELEASED, None)
-    elif (refusal := _capture(state, record, command.amount or record.amount)) is not None:
-        _refuse(state, command, refusal, record)
+        change_hold(state, record, freed(state, record, HoldStatus.RELEASED))
+    elif record.captured_in_parts:
+        _refuse(state, command, _IN_PARTS, record)
+    elif isinstance(units := units_to_capture(state, record, command.amount), Refusal):
+        _refuse(state, command, units, record)
+    else:
+        changed = captured(state, record, units, keeps_rest=False)
+        terms = payment_of(record), record.account, record.asset, Number(units, record.amount.decimals)
+        state.writer.changed(TRANSFERRED, *terms, record.reference, record.to_account, False, None, None, None, True)
+        change_hold(state, record, changed)
 
 
 def _answer_without_open_hold(state: State, command: Capture | Release) -> None:
@@ -108,42 +128,70 @@ def _answer_without_open_hold(state: State, command: Capture | Release) -> None:
 
 
 def _repeats_end(command: Capture | Release, ended: HoldRecord) -> bool:
-    if isinstance(command, Release) or ended.captured_amount is None:
-        return isinstance(command, Release) and ended.status is not _CAPTURED
+    if isinstance(command, Release):
+        return ended.status is not _CAPTURED
+    if ended.captured_amount is None or ended.captured_in_parts:
+        return False
     return (command.amount or ended.amount).in_lowest_terms() == ended.captured_amount.in_lowest_terms()
 
 
-def _capture(state: State, record: HoldRecord, wanted: Number) -> Refusal | None:
-    account, asset, to_account = record.account, record.asset, record.to_account
-    units = units_of(state, asset, wanted)
+def units_to_capture(state: State, record: HoldRecord, wanted: Number | None) -> int | Refusal:
+    """Returns the units that a capture of `wanted` pays, or why it cannot. None stands for all that is held."""
+    asset = record.asset
+    units = record.held_units if wanted is None else units_of(state, asset, wanted)
     if isinstance(units, Refusal):
         return units
-    if units > record.amount.mantissa:
-        held = amount_text(state, asset, record.amount.mantissa)
+    if units > record.held_units:
+        held = amount_text(state, asset, record.held_units)
         return Refusal(Reason.QUANTITY_TOO_LARGE, f"only {held} is held; the hold stays open")
-    if to_account is None and (refusal := refusal_of_outflow(state, asset, units)) is not None:
-        return refusal
-    op = TransferType.WITHDRAW if to_account is None else TransferType.TRANSFER
-    amount = Number(units, record.amount.decimals)
-    move(state, op, account, asset, units, to_account)
-    terms = op, account, asset, amount, record.reference, to_account
-    state.writer.changed(TRANSFERRED, *terms, False, None, None, None, True)
-    _end(state, record, _CAPTURED, amount)
-    return None
+    refusal = refusal_of_outflow(state, asset, units) if record.to_account is None else None
+    return units if refusal is None else refusal
 
 
-def _end(state: State, record: HoldRecord, status: HoldStatus, captured: Number | None) -> None:
-    funds = state.funds
-    state.open_holds.remove(record)
-    funds.balance(state.registry.account(record.account), record.asset).held -= record.amount.mantissa
-    ended = record._replace(status=status, captured_amount=captured, ended_at=state.writer.time)
-    state.references.remember(state.reference_row(record.account, record.reference, terms_of_hold(record), ended))
-    state.writer.changed(HOLD_CHANGED, ended, False)
+def payment_of(record: HoldRecord) -> TransferType:
+    return TransferType.WITHDRAW if record.to_account is None else TransferType.TRANSFER
+
+
+# `captured` and `freed` change only balances, which a list can take back. `change_hold` then makes the change final.
+
+
+def captured(state: State, record: HoldRecord, units: int, *, keeps_rest: bool) -> HoldRecord:
+    """Pays `units` of the hold, and returns the hold as it then is."""
+    move(state, payment_of(record), record.account, record.asset, units, record.to_account)
+    rest, decimals = record.held_units - units, record.amount.decimals
+    in_parts = keeps_rest or record.captured_in_parts
+    paid = record._replace(captured_amount=Number(record.amount.mantissa - rest, decimals), captured_in_parts=in_parts)
+    if not keeps_rest or rest == 0:
+        return freed(state, paid, _CAPTURED)
+    balance_of(state, record).held -= units
+    return paid._replace(held_amount=Number(rest, decimals))
+
+
+def freed(state: State, record: HoldRecord, status: HoldStatus) -> HoldRecord:
+    """Frees all that the hold still holds, and returns the ended hold."""
+    balance_of(state, record).held -= record.held_units
+    nothing = None if record.held_amount is None else Number(0, record.amount.decimals)
+    return record._replace(status=status, ended_at=state.writer.time, held_amount=nothing)
+
+
+def balance_of(state: State, record: HoldRecord) -> Balance:
+    return state.funds.balance(state.registry.account(record.account), record.asset)
+
+
+def change_hold(state: State, record: HoldRecord, changed: HoldRecord) -> None:
+    """Puts `changed` in the place of an open hold, and writes its event. An ended hold joins the references."""
+    if changed.status is _OPEN:
+        state.open_holds.change(record, changed)
+    else:
+        state.open_holds.remove(record)
+        state.references.remember(state.reference_row(record.account, record.reference, terms_of_hold(record), changed))
+    state.writer.changed(HOLD_CHANGED, changed, False)
 
 
 def expire_holds(state: State, time: int) -> None:
     while (record := state.open_holds.due(time)) is not None:
-        _end(state, record, HoldStatus.EXPIRED, None)
+        change_hold(state, record, freed(state, record, HoldStatus.EXPIRED))
+        state.writer.note_long_work()
 
 
 def _refuse(state: State, command: Capture | Release, refusal: Refusal, record: HoldRecord | None) -> None:

@@ -22,7 +22,14 @@ from raftbook.vocabulary.codes import REFERENCES_WAIVED
 from raftbook.vocabulary.commands import MoneyCommand, WaiveReferences
 from raftbook.vocabulary.references import terms_of_transfer
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
-from raftbook.vocabulary.types import LEDGER_LEVEL, TRANSFER_LIMIT_LEVEL, TRANSFERS_KEPT_NS, Number, Reason
+from raftbook.vocabulary.types import (
+    ESCROW_LEVEL,
+    LEDGER_LEVEL,
+    TRANSFER_LIMIT_LEVEL,
+    TRANSFERS_KEPT_NS,
+    Number,
+    Reason,
+)
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
@@ -37,6 +44,10 @@ _ACCEPTED_BEFORE: Final = (
     "expire_time; use a new reference only to pay or hold once more"
 )
 _REFUSED_BEFORE: Final = "a try with this reference and other terms was refused; a new try needs a new reference"
+_NOT_REMEMBERED: Final = (
+    "The exchange has no room to remember another refusal, so the reference is not used up. Remove the cause, and send "
+    "the payment again with the same reference"
+)
 _EARLIER_ANSWER: Final = "this is the earlier answer to this reference, and a new try needs a new reference"
 
 
@@ -108,29 +119,34 @@ def refuse_new(state: State, asked: AnsweredTransfer, refusal: Refusal) -> None:
     table, row = state.references, asked._replace(reason=refusal.reason, detail=refusal.detail)
     if state.feature_level < LEDGER_LEVEL:
         table.remember(row)
-    else:
+    elif state.feature_level < ESCROW_LEVEL:
         table.refusals.make_room(state.most_references, asked.time)
         table.refusals.add(row)
+    elif table.refusals.find_room(asked.account, state.most_references, asked.time):
+        table.refusals.add(row)
+    else:
+        cause = refusal.reason.value if refusal.detail is None else f"{refusal.reason.value} ({refusal.detail})"
+        refusal = Refusal(Reason.TOO_MANY_TRANSFERS, f"the payment failed with {cause}. {_NOT_REMEMBERED}")
     state.refuse(refusal.reason, refusal.detail)
 
 
 def accept(state: State, command: MoneyCommand, asked: AnsweredTransfer) -> None:
     """Remembers the reference of a payment that has run."""
     state.references.remember(asked)
-    forget_covered(state, command, 2)  # Holds end without a check for room, so the table may be over its size.
+    forget_covered(state, command)
 
 
-def forget_covered(state: State, command: MoneyCommand, most: int) -> None:
-    """While the table is over its size, forgets its oldest reference if the command's search covers that one."""
+def forget_covered(state: State, command: MoneyCommand) -> None:
+    """If the table is over its size, forgets up to two of its oldest references that the command's search covers."""
     table = state.references
     queue = table.queue
     if queue is None or state.feature_level < LEDGER_LEVEL:
         return
-    while most and len(queue) > state.most_references:
-        if not _may_forget_oldest(state, command.searched_index or 0, state.writer.time):
+    for _ in range(2):  # Holds end without a check for room, so the table may be over its size.
+        if len(queue) <= state.most_references:
             return
-        table.forget_oldest()
-        most -= 1
+        if _may_forget_oldest(state, command.searched_index or 0, state.writer.time):
+            table.forget_oldest()
 
 
 def terms_of(row: AnsweredTransfer) -> int:

@@ -12,7 +12,15 @@ from raftbook.engine.ledger.references import DUPLICATE, NEW, accept, look_up, r
 from raftbook.vocabulary.codes import TRANSFERRED
 from raftbook.vocabulary.commands import Deposit, Transfer, Withdraw
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
-from raftbook.vocabulary.types import DEBTS_LEVEL, LEDGER_LEVEL, MAX_INTEGER, Number, Reason, TransferType
+from raftbook.vocabulary.types import (
+    DEBTS_LEVEL,
+    LEDGER_LEVEL,
+    MAX_INTEGER,
+    PLAIN_TEXTS_LEVEL,
+    Number,
+    Reason,
+    TransferType,
+)
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
@@ -75,9 +83,13 @@ def refusal_of_payer(state: State, name: str, asset: str, units: int) -> Refusal
         return Refusal(Reason.INSUFFICIENT_FUNDS, f"the account owes {debt}; nothing can leave it until that is paid")
     own = None if account is None else account.balances.get(asset)
     free = 0 if own is None else own.free
-    if units > free:
-        return Refusal(Reason.INSUFFICIENT_FUNDS, f"only {amount_text(state, asset, free)} is free")
-    return None
+    if units <= free:
+        return None
+    detail = f"only {amount_text(state, asset, free)} is free"
+    if own is not None and own.held > 0 and state.feature_level >= PLAIN_TEXTS_LEVEL:
+        holders = "orders and holds" if name in state.open_holds.by_account else "orders"
+        detail = f"{detail}; another {amount_text(state, asset, own.held)} is held for open {holders}"
+    return Refusal(Reason.INSUFFICIENT_FUNDS, detail)
 
 
 def refusal_of_outflow(state: State, asset: str, units: int) -> Refusal | None:

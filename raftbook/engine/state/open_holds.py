@@ -34,9 +34,12 @@ class OpenHolds:
         self.names.add(("", hold.account, hold.reference))
         if hold.to_account is not None:
             self.names.add((hold.to_account, hold.account, hold.reference))
-        if hold.expire_time is not None:
-            self._expiries.add((hold.expire_time, hold.account, hold.reference))
-            self.next_expiry = self._expiries[0][0]
+        self._move_expiry(hold, None, hold.due_time)
+
+    def change(self, hold: HoldRecord, changed: HoldRecord) -> None:
+        """Replaces an open hold, which keeps its place."""
+        self.by_account[hold.account][hold.reference] = changed
+        self._move_expiry(hold, hold.due_time, changed.due_time)
 
     def remove(self, hold: HoldRecord) -> None:
         own = self.by_account[hold.account]
@@ -46,9 +49,16 @@ class OpenHolds:
         self.names.remove(("", hold.account, hold.reference))
         if hold.to_account is not None:
             self.names.remove((hold.to_account, hold.account, hold.reference))
-        if hold.expire_time is not None:
-            self._expiries.remove((hold.expire_time, hold.account, hold.reference))
-            self.next_expiry = self._expiries[0][0] if self._expiries else None
+        self._move_expiry(hold, hold.due_time, None)
+
+    def _move_expiry(self, hold: HoldRecord, old: int | None, new: int | None) -> None:
+        if old == new:
+            return
+        if old is not None:
+            self._expiries.remove((old, hold.account, hold.reference))
+        if new is not None:
+            self._expiries.add((new, hold.account, hold.reference))
+        self.next_expiry = self._expiries[0][0] if self._expiries else None
 
     def due(self, time: int) -> HoldRecord | None:
         """The first hold that expires by `time`, or None. A tie goes to the lower account, and then reference."""

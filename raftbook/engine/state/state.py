@@ -31,6 +31,7 @@ from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, HoldRecord, KeyRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
 from raftbook.vocabulary.types import (
+    ESCROW_LEVEL,
     LEDGER_LEVEL,
     MAX_INTEGER,
     NO_WORK_LIMITS,
@@ -271,6 +272,9 @@ class State:
     @feature_level.setter
     def feature_level(self, level: int) -> None:
         is_new_ledger = self._level.number < LEDGER_LEVEL <= level
+        if self._level.number < ESCROW_LEVEL <= level:
+            for hold in self.open_holds.records():
+                self.open_holds.change(hold, hold.with_present_terms())
         self._level.number = level
         if level > 1:
             self.registry.closed.share()
@@ -338,7 +342,7 @@ class State:
 
     def add_hold(self, hold: HoldRecord) -> None:
         self.open_holds.add(hold)
-        self.funds.balance(self.registry.account(hold.account), hold.asset).held += hold.amount.mantissa
+        self.funds.balance(self.registry.account(hold.account), hold.asset).held += hold.held_units
         self.references.note_use(hold.asset)
 
     def reference_row(

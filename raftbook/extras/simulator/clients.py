@@ -190,7 +190,7 @@ class SimulatedClient:
         if self._wants(Feature.MISTAKES):
             return mistake(self._random, self.name, f"mistake-{next(self._mistakes)}")
         if self._wants(Feature.LEDGER):
-            return self._ledger.command(self._cluster.scheduler.time_ns)
+            return self._ledger.command(self._cluster.scheduler.time_ns, self._node.state.exchange.feature_level)
         if self._wants(Feature.ADJUSTMENTS):
             return self._adjustments.command(self._node.state.exchange)
         return self._with_level_9(next(commands))

@@ -14,7 +14,7 @@ from raftbook.extras.simulator.workload import MONEY, MONEY_DECIMALS
 from raftbook.vocabulary import commands
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.records import Leg
-from raftbook.vocabulary.types import SECOND_NS, Number, TransferType
+from raftbook.vocabulary.types import ESCROW_LEVEL, NEWEST_LEVEL, SECOND_NS, LegType, Number
 
 REPEAT_SHARE: Final = 0.25
 
@@ -27,9 +27,11 @@ class LedgerFlow:
         self._references = (f"pay-{number}" for number in count(1))
         self._sent: list[Any] = []
         self._holds = ["no-hold"]
+        self._has_all_legs = True
 
-    def command(self, now: int) -> Command:
+    def command(self, now: int, level: int = NEWEST_LEVEL) -> Command:
         draw = self._draw
+        self._has_all_legs = level >= ESCROW_LEVEL
         if not self._sent:
             self._sent.append(commands.Deposit(self._account, MONEY, Number(1_000, 0), next(self._references)))
             return commands.AddAsset(MONEY, MONEY_DECIMALS)
@@ -50,7 +52,8 @@ class LedgerFlow:
             commands.Deposit(account, MONEY, self._amount(), reference): 6,
             commands.Withdraw(account, MONEY, self._amount(), reference): 1,
             commands.Transfer(account, MONEY, self._amount(), reference, self._other): 1,
-            commands.TransferList(account, reference, tuple(self._leg() for _ in range(draw.randint(1, 4)))): 3,
+            commands.TransferList(account, reference, tuple(self._leg(now) for _ in range(draw.randint(1, 4)))): 3,
+            commands.TransferList(account, reference, (self._leg_on_hold(now),)): 3 * self._has_all_legs,
             commands.Hold(account, MONEY, self._amount(), reference, draw.choice((None, self._other)), expire_time): 4,
             commands.Capture(account, held, draw.choice((None, None, self._amount()))): 3,
             commands.Release(account, held): 1,
@@ -60,10 +63,27 @@ class LedgerFlow:
             self._holds.append(reference)
         return command
 
-    def _leg(self) -> Leg:
-        op = self._draw.choice(tuple(TransferType))
-        account, other = self._draw.sample((self._account, self._other), 2)
-        return Leg(op, account, MONEY, self._amount(), other if op is TransferType.TRANSFER else None)
+    def _leg(self, now: int) -> Leg:
+        draw = self._draw
+        if self._has_all_legs and draw.random() < 0.25:
+            return self._leg_on_hold(now)
+        op = draw.choice((LegType.DEPOSIT, LegType.WITHDRAW, LegType.TRANSFER))
+        account, other = draw.sample((self._account, self._other), 2)
+        amount = Number(0, 0) if self._has_all_legs and draw.random() < 0.15 else self._amount()
+        return Leg(op, account, MONEY, amount, other if op is LegType.TRANSFER else None)
+
+    def _leg_on_hold(self, now: int) -> Leg:
+        draw = self._draw
+        leg = Leg(LegType.CAPTURE, self._account, hold=draw.choice(self._holds[-2:]))
+        kinds = {
+            leg: 1,
+            leg._replace(amount=self._amount()): 1,
+            leg._replace(amount=self._amount(), keep_rest=True): 2,
+            leg._replace(amount=Number(5, 1), keep_rest=True): 2,
+            leg._replace(op=LegType.RELEASE): 1,
+            leg._replace(op=LegType.EXTEND, expire_time=now + draw.randint(0, 8) * SECOND_NS): 3,
+        }
+        return draw.choices(list(kinds), list(kinds.values()))[0]
 
     def _amount(self) -> Number:
         return Number(self._draw.choice((1, 1, 2, 5, 10, 10**9)), 0)

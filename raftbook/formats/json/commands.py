@@ -105,6 +105,8 @@ def _in_own_words(data: Source, op: str | None, decimals: Decimals | None) -> by
     own = respelled(fields, may_add_op=op is None)
     _check_times(own)
     own.update(decided_fields(own, decimals or Decimals()))
+    if "legs" in own:
+        own["legs"] = _legs_in_own_words(own["legs"])
     return None if own == fields else _encoder.encode(own)
 
 
@@ -116,6 +118,20 @@ def _check_times(fields: Mapping[str, Source]) -> None:
                 parse_time(text[:64])
             except ValueError as error:
                 raise InvalidCommandError(f"{name}: {error}", name) from None
+
+
+def _legs_in_own_words(legs: msgspec.Raw) -> msgspec.Raw:
+    try:
+        given = _orders_decoder.decode(legs)
+    except msgspec.DecodeError, UnicodeError, RecursionError:
+        return legs
+    own = [respelled(leg, may_add_op=False) if "hold" in leg else leg for leg in given]
+    for place, leg in enumerate(own):
+        try:
+            _check_times(leg)
+        except InvalidCommandError as error:
+            raise of_list_order(place, error, "legs") from error
+    return legs if own == given else msgspec.Raw(_encoder.encode(own))
 
 
 def _orders_in_own_words(orders: Source, symbol: Source, decimals: Decimals) -> Source:
@@ -306,6 +322,8 @@ _MISSING_PATTERN: Final = re.compile(r"Object missing required field `(\w+)`")
 _UNKNOWN_PATTERN: Final = re.compile(r"Object contains unknown field `(.*?)`(?: - at .*)?", re.DOTALL)
 _FIELD_PATTERN: Final = re.compile(r"(.*?) - at `\$\.(\w+)`", re.DOTALL)
 _LIST_ORDER_PATTERN: Final = re.compile(r"(.*) - at `\$\.orders\[(\d+)\](\.\w+)?`", re.DOTALL)
+_OF_LEG: Final = "leg"
+"""Stands in for the `op` when an error is about a leg of a list."""
 _LEG_PATTERN: Final = re.compile(r"(.*) - at `\$\.legs\[(\d+)\](\.\w+)?`", re.DOTALL)
 _TYPE_PATTERN: Final = re.compile(r"Expected `([^`]+)`, got `([^`]+)`")
 _VALUE_PATTERN: Final = re.compile(r"Invalid value '(.*)'", re.DOTALL)
@@ -325,7 +343,7 @@ def _explained(error: Exception, op: str | None, known: Iterable[str]) -> Invali
         return of_list_order(int(match[2]), _explained(of_order, "new", LIST_ORDER.__struct_fields__))
     if match := _LEG_PATTERN.fullmatch(text):
         of_leg = msgspec.ValidationError(f"{match[1]} - at `${match[3]}`" if match[3] else match[1])
-        return of_list_order(int(match[2]), _explained(of_leg, "transfer", Leg._fields), "legs")
+        return of_list_order(int(match[2]), _explained(of_leg, _OF_LEG, Leg._fields), "legs")
     if match := _MISSING_PATTERN.match(text):
         return invalid(match[1], "missing", _expectation(match[1], op) or "")
     if match := _UNKNOWN_PATTERN.fullmatch(text):
@@ -347,8 +365,8 @@ def _explained(error: Exception, op: str | None, known: Iterable[str]) -> Invali
 
 
 def _expectation(field: str, op: str | None) -> str | None:
-    if field == "op" and op == "transfer":  # Only a leg can lack its `op` while that is known.
-        return "deposit, withdraw or transfer"
+    if op == _OF_LEG:
+        return expected_of(field, Leg)
     return _EXPECTED_OPERATION if field == "op" else expected_of(field, None if op is None else COMMANDS[op])
 
 

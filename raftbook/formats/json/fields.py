@@ -82,7 +82,7 @@ class FieldReader:
             if not match(value):
                 noun = self._kind.noun if isinstance(self._kind, Text) else ""
                 raise self._invalid(f"{shown(value)} is not {f'a valid {noun}' if noun else 'valid'}")
-            return stored_reference(value) if self._name == "reference" else value
+            return stored_reference(value) if self._name in ("reference", "hold") else value
         if isinstance(self._kind, Word):
             labels = self._kind.labels
             if value not in labels:

@@ -12,7 +12,7 @@ from mypy_extensions import i64
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT, MAX_VALID_FOR_S, FieldReader, expected_of, invalid
 from raftbook.formats.json.forms import FORMS, SYMBOL, Admit, Conditions, Form, fields_in_json, may_be_null
-from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, ONLY_TRANSFERS_PAY, encode_command
+from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, encode_command, fault_of_leg
 from raftbook.vocabulary.commands import (
     COMMANDS,
     NO_QUANTITY,
@@ -45,7 +45,6 @@ from raftbook.vocabulary.types import (
     Role,
     TimeInForce,
     TradingStatus,
-    TransferType,
     row_of,
 )
 
@@ -266,9 +265,9 @@ def _legs(items: list[object], account: str) -> tuple[Leg, ...]:
         try:
             given = [(field, getattr(item, name)) for name, field in _LEG_FIELDS.items()]
             values: list[Any] = [None if value in (None, _UNSET) else field.read(value) for field, value in given]
-            leg = Leg(values[0], values[1] or account, values[2], values[3], values[4])
-            if (leg.op is TransferType.TRANSFER) is (leg.to_account is None):
-                raise InvalidCommandError(f"to_account: {ONLY_TRANSFERS_PAY}", "to_account")  # noqa: TRY301
+            leg = Leg(values[0], values[1] or account, *values[2:])
+            if (fault := fault_of_leg(leg)) is not None:
+                raise InvalidCommandError(f"{fault[0]}: {fault[1]}", fault[0])  # noqa: TRY301
         except InvalidCommandError as error:
             raise of_list_order(place, error, "legs") from error
         legs.append(leg)

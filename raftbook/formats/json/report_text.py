@@ -49,7 +49,7 @@ from raftbook.formats.json.typed.schedule_items import write_items
 from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
 from raftbook.vocabulary.commands import NO_QUANTITY, NewOrder
 from raftbook.vocabulary.event_bytes import are_orders, decode_plain, encode_plain
-from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection, place_of
+from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection, TransferListEvent, place_of
 from raftbook.vocabulary.execution import APART
 from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.records import HoldRecord, Leg
@@ -229,6 +229,8 @@ class EventText(Cursor):
             out.write(self._reason)
         else:
             self._fields(out, shape, shape.place_index + 2, length)
+            if shape is _LIST_DONE:
+                self._hold = b""  # A list may change several holds, and its copy shows none.
         out.append(125)
 
     def _set_place(self, log_index: i64, time: i64) -> None:
@@ -544,6 +546,7 @@ class EventText(Cursor):
 _ORDER: Final = SHAPES[OrderState]
 _HOLD: Final = SHAPES[HoldRecord]
 _LEG: Final = SHAPES[Leg]
+_LIST_DONE: Final = SHAPES[TransferListEvent]
 _LEGS: Final = b',"legs":'
 _SIDE_AT: Final = place_of(OrderState, "side")
 _PRICE_AT: Final = place_of(OrderState, "price")

@@ -72,7 +72,7 @@ LINES: Final = 26
 NESTED: Final = 27
 """A record as a nested object, or an array of such records."""
 HIDDEN: Final = 28
-"""The result of a node's search for a reference, which means nothing to a client."""
+"""The result of a node's search for a reference, or a digest of terms. Neither means anything to a client."""
 
 WORD: Final = 32
 """The base of the kinds for words: a field of kind WORD + n takes its texts from `WORDS[n]`."""
@@ -122,7 +122,7 @@ class Shape:
 
 def _kind(name: str, hint: object, integer: int) -> int:
     """Returns the kind of a field from its type hint. `integer` is the kind to use for a plain integer."""
-    if name in ("searched_index", "found_terms"):
+    if name in ("searched_index", "found_terms", "terms"):
         return HIDDEN
     optional = False
     if get_origin(hint) in (Union, UnionType):

@@ -39,6 +39,7 @@ from raftbook.vocabulary.events import (
     Trade,
     TradeBroken,
     TransferEvent,
+    TransferListEvent,
 )
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import EventKind
@@ -61,7 +62,14 @@ _PUBLIC: Final = (
     QuestionEvent,
 )
 _OfOneAccount = (
-    MassCanceled | TransferEvent | FeesEvent | PositionEvent | AccountLimitsEvent | FillCorrection | MovementEvent
+    MassCanceled
+    | TransferEvent
+    | TransferListEvent
+    | FeesEvent
+    | PositionEvent
+    | AccountLimitsEvent
+    | FillCorrection
+    | MovementEvent
 )
 OF_ADJUSTMENTS: Final = (FillCorrection, MovementEvent)
 """The event types that inform an account of a correction or a dividend."""

@@ -11,6 +11,7 @@ the number of their kind.
 | OrderFilled | the preceding trade filled an order completely |
 | `transferred` | a deposit, withdrawal or transfer |
 | `hold_changed` | a hold ended |
+| `transfer_list_done` | a list ran whose transfers do not show all its terms |
 | `position_settled` | an account was paid for its position in a contract |
 | `money_moved` | a correction or a dividend gave an account money, or took it |
 | `fill_corrected` | one side of a trade was busted |
@@ -42,6 +43,7 @@ from raftbook.vocabulary.codes import (
     ORDER_RESTATED,
     ORDER_TRIGGERED,
     POSITION_SETTLED,
+    TRANSFER_LIST_DONE,
     TRANSFERRED,
 )
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
@@ -53,6 +55,7 @@ from raftbook.vocabulary.events import (
     OrderEvent,
     PositionEvent,
     TransferEvent,
+    TransferListEvent,
 )
 from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
@@ -146,7 +149,14 @@ class _PaymentHead(Struct, array_like=True, gc=False):
     timestamp: int
 
 
-_WITH_PAYMENT_HEAD: Final = (TRANSFERRED, HOLD_CHANGED, POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
+_WITH_PAYMENT_HEAD: Final = (
+    TRANSFERRED,
+    TRANSFER_LIST_DONE,
+    HOLD_CHANGED,
+    POSITION_SETTLED,
+    MONEY_MOVED,
+    FILL_CORRECTED,
+)
 MARK_BEGINS: Final = encode_plain((ACCEPTED, None, 0, 0, 0))[:3]
 """The byte prefix of the records of order acceptance times. Searches use it to find them without decoding."""
 
@@ -157,6 +167,7 @@ ended_order_of: Final = msgspec.msgpack.Decoder(EndedOrder).decode
 decode_end: Final = msgspec.msgpack.Decoder(End).decode
 decode_end_id: Final = msgspec.msgpack.Decoder(_EndId).decode
 decode_transfer: Final = msgspec.msgpack.Decoder(TransferEvent).decode
+decode_list_done: Final = msgspec.msgpack.Decoder(TransferListEvent).decode
 decode_hold: Final = msgspec.msgpack.Decoder(HoldEvent).decode
 decode_payout: Final = msgspec.msgpack.Decoder(PositionEvent).decode
 decode_movement: Final = msgspec.msgpack.Decoder(MovementEvent).decode

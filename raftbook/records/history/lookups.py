@@ -38,7 +38,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
     whether it has ended or not. Its result is the `order_accepted` of its first order.
     """
 
-    what: Literal["trades", "fills", "orders", "transfers", "holds", "lists", "settlements"]
+    what: Literal["trades", "fills", "orders", "transfers", "holds", "payment", "lists", "settlements"]
     limit: int
     accounts: tuple[str, ...] | None = None
     symbol: str | None = None
@@ -52,7 +52,7 @@ class Find(Struct, frozen=True, array_like=True, tag="find"):
     newest_first: bool = False
     from_list_id: int = 0
     reference: str | None = None
-    """For transfers and holds: the reference, which one of `accounts` must own."""
+    """For transfers, holds and a `payment`: the reference, which one of `accounts` must own."""
     readable: tuple[str, ...] | None = None
     """For transfers with a `reference`: the accounts of the caller's key. A list may have legs of other accounts."""
 

@@ -19,6 +19,7 @@ from raftbook.records.history.items import (
     decode_end,
     decode_end_id,
     decode_hold,
+    decode_list_done,
     decode_order_event,
     head_of,
     prevented_matches,
@@ -36,6 +37,7 @@ from raftbook.vocabulary.codes import (
     ORDER_RESTATED,
     POSITION_SETTLED,
     TRADE,
+    TRANSFER_LIST_DONE,
     TRANSFERRED,
 )
 from raftbook.vocabulary.event_bytes import (
@@ -200,6 +202,7 @@ def items_of(
         elif (
             kind in (POSITION_SETTLED, MONEY_MOVED, FILL_CORRECTED)
             or (kind == TRANSFERRED and not _is_duplicate_transfer(events, begin))
+            or (kind == TRANSFER_LIST_DONE and not decode_list_done(events[begin:end]).duplicate)
             or (kind == HOLD_CHANGED and _ends_hold(events[begin:end]))
             or (has_changes and kind in ORDER_CHANGES and _is_change(events[begin:end], kind))
         ):

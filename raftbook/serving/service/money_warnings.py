@@ -15,7 +15,7 @@ from raftbook.queries.adjustments import Outcome
 from raftbook.vocabulary.commands import AddInstrument, NewList, NewOrder, ReplaceOrder, TransferList
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.records import HoldRecord
-from raftbook.vocabulary.types import Reason, Side, TransferType
+from raftbook.vocabulary.types import LegType, Reason, Side
 
 EXPLAINED: Final = (Reason.INSUFFICIENT_FUNDS, Reason.CREDIT_IN_USE, Reason.UNKNOWN_ASSET, Reason.INVALID_INSTRUMENT)
 _NAMED: Final = 3
@@ -72,7 +72,7 @@ def _payers(exchange: Exchange, refusal: Rejection) -> Iterator[tuple[str, str]]
     """Yields each account and asset from which a refused command would have paid."""
     command: Any = refusal.command
     if isinstance(command, TransferList):
-        yield from ((leg.account, leg.asset) for leg in command.legs if leg.asset and leg.op != TransferType.DEPOSIT)
+        yield from ((leg.account, leg.asset) for leg in command.legs if leg.asset and leg.op is not LegType.DEPOSIT)
     elif isinstance(command, NewOrder | NewList | ReplaceOrder):
         orders: Any = getattr(command, "orders", None) or [refusal.order or command]
         for order in orders if command.account in exchange.open_holds.by_account else ():
@@ -95,5 +95,7 @@ def _of_holds(exchange: Exchange, payers: Iterable[tuple[str, str]], advice: str
 
 def _listed(holds: Iterable[HoldRecord]) -> str:
     first = list(islice(holds, _NAMED + 1))
-    named = ", ".join(f"{hold.reference} ({number_text(hold.amount)} {hold.asset})" for hold in first[:_NAMED])
+    named = ", ".join(
+        f"{one.reference} ({number_text(one.held_amount or one.amount)} {one.asset})" for one in first[:_NAMED]
+    )
     return f"{named}, and more that `raftbook holds` lists" if first[_NAMED:] else named

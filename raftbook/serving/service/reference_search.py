@@ -12,9 +12,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from raftbook.errors import InvalidCommandError, NotReadyError
-from raftbook.queries.references import is_held, paid_at, paid_terms, search_is_enough, waived_index_of, wanted_index
+from raftbook.queries.references import answer_to, is_held, paid_terms, search_is_enough, waived_index_of, wanted_index
 from raftbook.records.history.extent import Span
-from raftbook.records.history.lookups import FindReferences, KnownReference, KnownReferences, WaiveHoles
+from raftbook.records.history.lookups import FindReferences, KnownReferences, WaiveHoles
 from raftbook.records.history.references.coverage import common
 from raftbook.serving.service.node import Service
 from raftbook.vocabulary.commands import OF_MONEY
@@ -128,12 +128,16 @@ async def obstacle_to_payments(service: Service, wait_s: float) -> str | None:
 
 async def times_of_reference(service: Service, account: str, reference: str, wait_s: float) -> tuple[int, int]:
     """Returns a range of log times that holds the latest payment with this reference, if there was one."""
-    time, now = paid_at(service.state, account, reference), service.references.now()
+    row, now = answer_to(service.state, account, reference), service.references.now()
     is_complete = wanted_index(service.state) is None
+    time, hold = (None, None) if row is None or row.reason is not None else (row.time, row.hold)
     if time is None and not is_complete:
         known = await _search(service, [(account, reference)], wait_s)
-        found: KnownReference | None = known.found[0]
-        time, is_complete = found and found.time, not known.has_hole
+        is_complete = not known.has_hole
+        if (found := known.found[0]) is not None:
+            time, hold = found.time, found.value if isinstance(found.value, HoldRecord) else None
+    if hold is not None and (hold.ended_at is None or hold.captured_in_parts):
+        return hold.created_at, MAX_INTEGER if hold.ended_at is None else hold.ended_at + 1
     if time is not None:
         return time, time + 1
     return 0, max(0, now - TRANSFERS_KEPT_NS) if is_complete else MAX_INTEGER

@@ -54,7 +54,7 @@ from raftbook.vocabulary.event_bytes import kind_at
 from raftbook.vocabulary.events import AdjustmentEvent, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, Reason, TransferType
+from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, LegType, Reason
 
 MOST_SUGGESTIONS: Final = 3
 """The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
@@ -292,7 +292,9 @@ def _funded(command: _Funding) -> list[str]:
     if isinstance(command, Hold):
         return [] if command.to_account is None else [command.to_account]
     if isinstance(command, TransferList):
-        payees = (leg.to_account or leg.account for leg in command.legs if leg.op is not TransferType.WITHDRAW)
+        payees = (
+            leg.to_account or leg.account for leg in command.legs if leg.is_plain and leg.op is not LegType.WITHDRAW
+        )
         return [*dict.fromkeys(payees)]
     payers = [command.from_account] if not isinstance(command, Transfer) and command.allow_debt else []
     return payers if isinstance(command, PayDividend) else [*payers, command.to_account]

@@ -127,13 +127,23 @@ async def test_no_payment_counts_twice_no_list_runs_in_part_and_all_money_adds_u
         await cluster.wait_for_equal_state(deadline_s=DEADLINE_S)
         assert (await client.verify()).agree
         paid, (totals,), holds = await client.transfers(), await client.money(), await client.holds()
-        balances = await client.balances()
+        balances, ended = await client.balances(), [hold async for page in client.history("holds") for hold in page]
         await asyncio.gather(*(one.aclose() for one in clients))
 
     assert [name for name, times in Counter(map(payment_of, paid)).items() if times > 1] == []
-    for _, legs in groupby((one for one in paid if "leg" in one), lambda one: payment_of(one)[:2]):
-        numbers = [(one["leg"], one["leg_count"]) for one in legs]
-        assert numbers == [(number, len(numbers)) for number in range(len(numbers), 0, -1)]
+    lists = [report["events"] for report in reports if report["status"] == "accepted" and "duplicate" not in report]
+    answered = {payment_of(events[-1])[:2]: events for events in lists if "reference" in events[-1]}
+    for name, legs in groupby((one for one in paid if "leg" in one), lambda one: payment_of(one)[:2]):
+        numbers = [one["leg"] for one in legs][::-1]
+        assert numbers == sorted({*numbers})
+        assert name not in answered or numbers == [one["leg"] for one in answered[name] if "leg" in one]
+    captured = Counter()
+    for one in paid:
+        if one.get("captured"):
+            captured[one["account"], one.get("hold_reference", one["reference"])] += Decimal(one["amount"])
+    with_captures = [hold for hold in (*holds, *ended) if "captured_amount" in hold]
+    assert captured == {(one["account"], one["reference"]): Decimal(one["captured_amount"]) for one in with_captures}
+    assert any(hold.get("captured_in_parts") for hold in with_captures)
     told = [event for report in reports for event in report["events"] if event["event"] == "transferred"]
     assert {*map(payment_of, told)} <= {*map(payment_of, paid)}
     signs = {"deposit": 1, "withdraw": -1, "transfer": 0}

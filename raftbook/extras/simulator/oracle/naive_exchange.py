@@ -27,7 +27,7 @@ from typing import Any
 
 from raftbook.extras.simulator.oracle.naive_adjustments import NaiveAdjustments
 from raftbook.extras.simulator.oracle.naive_contracts import NaiveContract, width_of
-from raftbook.extras.simulator.oracle.naive_ledger import NaiveLedger
+from raftbook.extras.simulator.oracle.naive_ledger import NaiveLedger, fault_below_level_10
 from raftbook.extras.simulator.oracle.naive_matching import (
     auction_of,
     change_status,
@@ -165,7 +165,7 @@ class NaiveExchange(FundedRecords):
         """The next log time at which the exchange has work to do without a command, or None."""
         times = [order.expire_time for order in self.live()]
         times += [account.cancel_at for account in self.accounts.values()]
-        times += [hold.expire_time for hold in self.money.holds]
+        times += [hold.expires_at or hold.expire_time for hold in self.money.holds]
         times += self.sessions.forget_times().values()
         times += times_of_steps(self)
         has_work = self.money.unpaid() or any(book.is_behind for book in self.books.values())
@@ -299,6 +299,8 @@ class NaiveExchange(FundedRecords):
             return commands.Malformed("wrong number of fields for this command type")
         if self.feature_level < 9 and getattr(command, "role", None) is Role.MONEY:
             return commands.Malformed("role is none of the numbers that version 1 knows")
+        if self.feature_level < 10 and (fault := fault_below_level_10(command)) is not None:
+            return commands.Malformed(fault)
         if self.feature_level < 7:
             if isinstance(command, commands.AddQuestion) and not all(
                 map(SYMBOL_PATTERN.fullmatch, command.answers or [""])
@@ -679,6 +681,8 @@ class NaiveExchange(FundedRecords):
             self.money.leave_level_3()
         if self.feature_level < 9 <= command.level:
             self.ledger.begin()
+        if self.feature_level < 10 <= command.level:
+            self.ledger.begin_level_10()
         leaves_level_5 = self.feature_level == 5 < command.level
         self.feature_level = max(self.feature_level, command.level)
         if leaves_level_5:

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import replace
 from fractions import Fraction
 from math import ceil
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftbook.extras.simulator.oracle.naive_contracts import WHOLE_FEE, NaiveContract, highest_fee, leaves_of
 from raftbook.extras.simulator.oracle.naive_records import (
@@ -21,7 +21,7 @@ from raftbook.extras.simulator.oracle.naive_records import (
 )
 from raftbook.vocabulary.commands import AddAsset, Deposit, SetCredit, SetFees, Transfer, Withdraw
 from raftbook.vocabulary.events import AccountEvent, AssetEvent, FeesEvent, PositionEvent, TransferEvent
-from raftbook.vocabulary.records import AssetRecord, BalanceRecord, HoldRecord, Leg, PositionRecord
+from raftbook.vocabulary.records import AssetRecord, BalanceRecord, HoldRecord, PositionRecord
 from raftbook.vocabulary.types import EventKind, FeeAsset, Number, Reason, TransferType
 
 NS_PER_30_DAYS: Final = 30 * 24 * 60 * 60 * 10**9
@@ -39,6 +39,14 @@ class FundedRecords(NaiveRecords):
 
     def share_of_exits(self, entry: NaiveOrder, part: int, *, ends: bool) -> int:
         return self.money.share_of_exits(entry, part, ends=ends)
+
+
+class Move(NamedTuple):
+    op: TransferType
+    account: str
+    asset: str
+    amount: Number
+    to_account: str | None
 
 
 class NaiveMoney:
@@ -64,7 +72,7 @@ class NaiveMoney:
         return self._holds(self._records.live(account))[asset] + self._set_aside(account, asset)
 
     def _set_aside(self, account: str, asset: str) -> int:
-        return sum(hold.amount.mantissa for hold in self.holds if (hold.account, hold.asset) == (account, asset))
+        return sum(still_held(hold) for hold in self.holds if (hold.account, hold.asset) == (account, asset))
 
     def free(self, account: str, asset: str) -> int:
         key = (account, asset)
@@ -382,7 +390,7 @@ class NaiveMoney:
             self.transfers.append((command, self._records.time, reason))
         self._tell_transfer(command, duplicate=False)
 
-    def move(self, leg: Leg, *, is_held: bool = False) -> None:
+    def move(self, leg: Move, *, is_held: bool = False) -> None:
         op, account, asset, number, to_account = leg
         amount = self.units(asset, number)
         if op is TransferType.DEPOSIT:
@@ -443,9 +451,13 @@ class NaiveMoney:
         self._records.tell_of(instrument.symbol, FeesEvent, EventKind.FEES_CHANGED, *told, account)
 
 
-def leg_of(command: Deposit | Withdraw | Transfer) -> Leg:
+def still_held(hold: HoldRecord) -> int:
+    return hold.amount.mantissa - (hold.captured_amount.mantissa if hold.captured_amount else 0)
+
+
+def leg_of(command: Deposit | Withdraw | Transfer) -> Move:
     to_account = command.to_account if isinstance(command, Transfer) else None
-    return Leg(_TYPES[type(command)], command.account, command.asset, command.amount, to_account)
+    return Move(_TYPES[type(command)], command.account, command.asset, command.amount, to_account)
 
 
 def _fees(maker: NaiveOrder, of_maker: int, taker: NaiveOrder, of_taker: int) -> tuple[int, int]:

@@ -156,6 +156,10 @@ def judge_followers(records: FundedRecords, order: NaiveOrder, wanted: NaiveOrde
             to_be.quantity = money.quantity_for_exits(wanted, wanted.quantity)
             to_be.is_lowered |= to_be.quantity < other.quantity
             refuse_unless(to_be.quantity > 0, Reason.QUANTITY_TOO_SMALL)
+        elif records.feature_level >= 10 and wanted.quantity < order.quantity and other.quantity <= order.quantity:
+            to_be.quantity = min(other.quantity, money.quantity_for_exits(wanted, wanted.quantity))
+            to_be.is_lowered |= to_be.quantity < other.quantity
+            refuse_unless(to_be.quantity > 0, Reason.QUANTITY_TOO_SMALL)
         if order.is_entry and other.is_priced_stop and other.stop_price is None:
             to_be.price = _price_of_stop(book, other, wanted)
         if (to_be.quantity, to_be.price) != (other.quantity, other.price):

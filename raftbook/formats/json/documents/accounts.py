@@ -86,13 +86,33 @@ class Fill(TypedDict):
     refunded: NotRequired[TrueIfPresent]
 
 
+class Payment(TypedDict):
+    """What became of the payment or hold with this `reference` of `owner`.
+
+    A payment is `accepted` or `refused`. A hold has the `hold` and its `status`, unless it was refused. The exchange
+    remembers a refusal for 30 days. `not_found` says nothing about a payment that is still on its way.
+    `transfers` has what it has moved, newest first, and at most 10,000 rows. With `complete_from`, the node's history
+    lacks something before that log index, so an older payment may be missing.
+    """
+
+    owner: AccountName
+    reference: Reference
+    status: Literal["accepted", "refused", "open", "captured", "released", "expired", "not_found"]
+    transfers: list[Event]
+    hold: NotRequired[Hold]
+    reason: NotRequired[ReportReasonWord]
+    detail: NotRequired[str]
+    refused_at: NotRequired[Time]
+    complete_from: NotRequired[Index]
+
+
 class LedgerLine(TypedDict):
     """An account got `amount` of an asset, or paid it if that is negative. Afterwards it had `balance`.
 
     `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
     `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. A
-    `settlement` has the `symbol` of its contract. A `deposit`, a `withdraw` and a `transfer` have a `reference`, and a
-    `transfer` has the `other_account`.
+    `settlement` has the `symbol` of its contract. A `deposit`, a `withdraw` and a `transfer` have a `reference` and its
+    `owner`, and a `transfer` has the `other_account`.
 
     A correction has the fields of what it corrects, and an `explanation`. A `dividend` has a `reference`, and the
     `dividend_asset` on which it was paid. A `payment` has a `reference` and an `explanation`. All three have an
@@ -123,6 +143,7 @@ class LedgerLine(TypedDict):
     symbol: NotRequired[Symbol]
     order_id: NotRequired[OrderId]
     reference: NotRequired[Reference]
+    owner: NotRequired[AccountName]
     other_account: NotRequired[AccountName]
     adjustment_id: NotRequired[OrderId]
     explanation: NotRequired[str]

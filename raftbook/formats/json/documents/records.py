@@ -105,6 +105,7 @@ EventName: TypeAlias = Literal[
     "hold_changed",
     "hold_rejected",
     "references_waived",
+    "transfer_list_done",
 ]
 
 
@@ -376,7 +377,9 @@ class Adjustment(TypedDict):
 class Hold(TypedDict):
     """Money of `account` that is set aside. A capture pays `to_account`. Without one, it withdraws the money.
 
-    A hold that has ended has `ended_at`. If it was captured, it has the `captured_amount`, and the rest is free again.
+    `amount` and `expire_time` keep their first values. From feature level 10 on, `held_amount` is what is still held,
+    and `expires_at` is the present expiry. `captured_amount` is the sum of all captures, and `captured_in_parts` says
+    that one had `keep_rest`. A hold that has ended has `ended_at`, and its rest is free again.
     """
 
     account: str
@@ -389,16 +392,26 @@ class Hold(TypedDict):
     expire_time: NotRequired[int]
     captured_amount: NotRequired[str]
     ended_at: NotRequired[int]
+    held_amount: NotRequired[str]
+    expires_at: NotRequired[int]
+    captured_in_parts: NotRequired[bool]
 
 
 class Leg(TypedDict):
-    """One deposit, withdrawal or transfer of a list. Only a transfer has a `to_account`."""
+    """One step of a list of transfers.
+
+    A deposit, withdrawal or transfer has an `asset` and an `amount`. Only a transfer has a `to_account`. A capture,
+    release or extend names an open `hold` of the `account`.
+    """
 
     op: str
     account: str
-    asset: str
-    amount: str
+    asset: NotRequired[str]
+    amount: NotRequired[str]
     to_account: NotRequired[str]
+    hold: NotRequired[str]
+    keep_rest: NotRequired[bool]
+    expire_time: NotRequired[int]
 
 
 class ClusterNode(TypedDict):
@@ -581,6 +594,7 @@ class Event(TypedDict, total=False):
     leg: int
     leg_count: int
     captured: bool
+    hold_reference: str
     legs: list[Leg]
     cancel_at: int
     credit_limit: str

@@ -56,7 +56,7 @@ def block_range(connection: Connection, question: Find) -> HistoryBlocks:
 
 def _wanted(question: Find) -> Wanted:
     names = (ANYBODY,) if question.accounts is None else question.accounts
-    if question.what in ("transfers", "holds"):
+    if question.what in ("transfers", "holds", "payment"):
         return Wanted(names, None, (TRANSFERS,))
     classes = {"lists": [LISTS], "settlements": [PAYOUTS]}.get(question.what, [TRADES, SETTLED])
     if question.what == "orders":

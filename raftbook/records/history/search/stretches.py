@@ -12,11 +12,13 @@ from raftbook.records.history.search.filters import FILTERS
 from raftbook.records.history.search.orders import with_acceptances
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import Reader
-from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE, TRANSFERRED
+from raftbook.vocabulary.codes import FILL_CORRECTED, HOLD_CHANGED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import kind_of, of_kind
+from raftbook.vocabulary.types import MOST_LEGS
 
 _KINDS: Final = ("trades", "fills", "orders", "transfers", "holds", "settlements")
 _MAX_ENDS_PER_TRADE: Final = 2
+_MAX_ITEMS_PER_LIST: Final = 2 * MOST_LEGS
 
 
 def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
@@ -35,8 +37,8 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
         trades = [place for place in range(-_MAX_ENDS_PER_TRADE, 0) if kind_of(items[place]) == TRADE]
         if trades:
             through, items = place_of(items[trades[-1]]).log_index - 1, items[: trades[-1]]
-        elif kind_of(items[-1]) == TRANSFERRED and (last_leg := decode_transfer(items[-1])).leg != last_leg.leg_count:
-            items = items[: -(last_leg.leg or 0)] or items  # A list of transfers moves to the next page as a whole.
+        else:
+            items = _without_begun_list(items, through) or items
         begun = sum(place_of(item).log_index > through for item in items)
         cursor = through + 1, begun + (passed if through < first else 0)
     found: dict[str, list[FoundItem]] = {}
@@ -55,6 +57,20 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     fills = map(decode_fill_correction, of_kind(items, FILL_CORRECTED))
     corrected = sorted({fill.trade_id for fill in fills if accounts is None or fill.account in accounts})
     return Stretch(cursor, first_place_after(reader, last.log_index - 1), found, lines, until, None, corrected)
+
+
+def _without_begun_list(items: list[bytes], through: int) -> list[bytes]:
+    """Drops the last items if they may begin a list of transfers, which then moves to the next page as a whole."""
+    end = len(items)
+    while end > max(0, len(items) - _MAX_ITEMS_PER_LIST) and place_of(last := items[end - 1]).log_index > through:
+        if kind_of(last) == TRANSFERRED:
+            leg = decode_transfer(last)
+            if leg.leg == leg.leg_count and leg.hold_reference is None:
+                break
+        elif kind_of(last) != HOLD_CHANGED:
+            break
+        end -= 1
+    return items[:end]
 
 
 def _has_same_past(reader: Reader, question: FindStretch, known_after: int) -> bool:

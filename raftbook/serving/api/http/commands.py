@@ -373,8 +373,10 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "transfer_list",
         "Accounts",
-        """Runs 1 to 100 deposits, withdrawals and transfers in their order, all or none. A refusal names the leg.
+        """Runs 1 to 100 legs in their order, all or none. A refusal names the leg.
 
+        A leg is a deposit, a withdrawal or a transfer. With a key for all accounts, it can also capture, release or
+        extend an open hold.
         Send a list again with the same `reference` if its answer was lost. It counts once.""",
         ("POST", "/v1/transfer-lists"),
         example={

@@ -103,6 +103,9 @@ REFERENCE: Final = Parameter(
     {"type": "string", "pattern": pattern_of(LONG_REFERENCE_PATTERN.pattern)},
     "Only those with this reference of `account`.",
 )
+OWNER: Final = Parameter(
+    "owner", ACCOUNT.schema, "The account that owns the `reference`, if that is not `account`. A ledger line shows it."
+)
 STRETCH_ITEMS: Final = 4_096
 _TAG: Final = "History"
 _What = Literal["trades", "fills", "orders", "transfers", "holds", "settlements"]
@@ -134,6 +137,17 @@ def of_reference(query: Query, accounts: tuple[str, ...] | None) -> str | None:
     if accounts is None or len(accounts) != 1:
         malformed("account", "missing; a reference belongs to one account, so name it")
     return stored_reference(query["reference"])
+
+
+def of_payment(query: Query, caller: Caller) -> dict[str, Any]:
+    """Returns the conditions for transfers that the request's `account`, `reference` and `owner` set."""
+    accounts, owner = caller.accounts_for(query["account"]), query["owner"]
+    reference = of_reference(query, accounts)
+    if owner is not None and reference is None:
+        malformed("reference", "missing; `owner` says whose reference it is, so name that too")
+    if owner is None or (owner,) == accounts:
+        return {"accounts": accounts, "reference": reference, "readable": caller.accounts_for(None)}
+    return {"accounts": (owner,), "reference": reference, "readable": accounts}
 
 
 def _question(query: Query, what: _What, **conditions: Any) -> Find:
@@ -182,6 +196,7 @@ def _ledger_line(line: Line) -> Json:
         "symbol": line.symbol,
         "order_id": change.order_id,
         "reference": line.reference,
+        "owner": line.owner,
         "other_account": change.other_account,
     }
     if line.movement is not None:
@@ -257,25 +272,19 @@ class HistoryHandlers(Handlers):
         quote = instruments_of(self._reads.state)[trade.symbol].quote_asset
         return encode_plain(structs.replace(trade, maker_fee_asset=quote, taker_fee_asset=quote))
 
-    @read_endpoint("/v1/transfers", list[TransferDone], query=(ACCOUNT, REFERENCE, *PAGE), tag=_TAG, headers=HEADERS)
+    @read_endpoint(
+        "/v1/transfers", list[TransferDone], query=(ACCOUNT, REFERENCE, OWNER, *PAGE), tag=_TAG, headers=HEADERS
+    )
     async def list_transfers(self, request: Request, query: Query) -> HttpAnswer:
         """Money that came to accounts, left them, or moved between them.
 
         Without `account`, the answer has the transfers of all accounts that the caller's key is for.
-        With `reference`, it has that payment: a transfer, the legs of a list, or the capture of a hold.
+        With `reference`, it has that payment: a transfer, the legs of a list, or each capture of a hold.
         A key gets only the legs that involve one of its accounts.
+        A payee, or a payer in another's list, adds the `owner` of the reference, and gets the legs of `account`.
         """
-        caller = caller_of(request.scope)
-        accounts = caller.accounts_for(query["account"])
-        return await answer_from_history(
-            self._service,
-            query,
-            "transfers",
-            _event_document,
-            accounts=accounts,
-            reference=of_reference(query, accounts),
-            readable=caller.accounts_for(None),
-        )
+        conditions = of_payment(query, caller_of(request.scope))
+        return await answer_from_history(self._service, query, "transfers", _event_document, **conditions)
 
     @read_endpoint("/v1/settlements", list[PositionSettled], query=(ACCOUNT, SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_settlements(self, request: Request, query: Query) -> HttpAnswer:

@@ -42,7 +42,7 @@ async def post(http, path, body):
 async def test_a_hold_is_listed_while_it_is_open_and_only_its_capture_is_in_the_ledger(service, http):
     fund(service)
     opened = (await post(http, "/v1/holds", HOLD))["hold"]
-    assert opened == {**HOLD, "status": "open", "created_at": opened["created_at"]}
+    assert opened == {**HOLD, "status": "open", "held_amount": "50", "created_at": opened["created_at"]}
     assert await get(http, "/v1/holds") == await get(http, "/v1/holds", **DEAL) == [opened]
     assert balances_of(await get(http, "/v1/balances")) == {("alice", "USD"): ("100", "50")}
 

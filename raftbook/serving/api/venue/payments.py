@@ -1,0 +1,62 @@
+"""The endpoint that says what became of one payment. It asks the exchange first, and then the history."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Raw
+from starlette.requests import Request
+
+from raftbook.formats.json import Json, documents, record_to_json
+from raftbook.formats.json.report_text import event_text
+from raftbook.queries.references import answer_to
+from raftbook.records.history.items import decode_hold
+from raftbook.records.history.lookups import Find, Page
+from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.api.http.history import OF_ACCOUNT, OWNER, REFERENCE, of_payment
+from raftbook.serving.api.reading.query import Query, settle_read
+from raftbook.serving.server.formats.slices import Items
+from raftbook.serving.service.http_callers import caller_of
+from raftbook.vocabulary.codes import HOLD_CHANGED, TRANSFERRED
+from raftbook.vocabulary.event_bytes import kind_of, of_kind
+
+_MOST_ROWS: Final = 10_000
+_REFERENCE: Final = REFERENCE._replace(description="The reference of the payment.", required=True)
+
+
+class PaymentHandlers(Handlers):
+    @read_endpoint("/v1/payment", documents.Payment, query=(OF_ACCOUNT, _REFERENCE, OWNER), tag="History")
+    async def get_payment(self, request: Request, query: Query) -> HttpAnswer:
+        """What became of a payment or a hold, by its reference.
+
+        With `owner`, it has only the transfers that involve `account`. Unless the caller's key is for the owner, it has
+        a hold only if that pays `account`, and no refusal. The `detail` of a refusal needs a key for all accounts.
+        """
+        caller = caller_of(request.scope)
+        conditions = of_payment(query, caller)
+        (owner,), reference, readable = conditions["accounts"], conditions["reference"], conditions["readable"]
+        log_index, is_owner = await settle_read(self._service, query), caller.is_for(owner)
+        payment: Json = {"owner": owner, "reference": reference, "status": "not_found", "transfers": []}
+        known = answer_to(self._reads.state, owner, reference)
+        if known is not None and known.reason is not None and is_owner:
+            payment |= {"status": "refused", "reason": known.reason.value, "refused_at": known.time}
+            detail = {"detail": known.detail} if caller.sees_all and known.detail is not None else {}
+            return HttpAnswer(payment | detail, log_index)
+
+        since, until = await self._service.times_of_reference(owner, reference, query["wait_s"])
+        question = Find("payment", _MOST_ROWS, from_time=since, to_time=until, newest_first=True, **conditions)
+        page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
+        items = [found.item for found in page.answers]
+        hold = None if known is None else known.hold
+        if items and kind_of(items[0]) == HOLD_CHANGED and (hold is None or hold.ended_at is None):
+            ended = decode_hold(items[0]).hold  # It may have ended meanwhile, or be an older one with this reference.
+            hold = ended if hold is None or ended.created_at == hold.created_at else hold
+        transfers = [*of_kind(items, TRANSFERRED)]
+        if hold is not None and (is_owner or hold.to_account in readable):
+            payment |= {"status": hold.status.label, "hold": record_to_json(hold)}
+        elif transfers or (is_owner and (items or known is not None)):
+            payment["status"] = "accepted"
+        payment["transfers"] = Items(transfers, lambda item: Raw(event_text(item, {})))
+        if page.complete_from and (not transfers or "hold" in payment):  # One transfer shows that its entry is there.
+            payment["complete_from"] = page.complete_from
+        return HttpAnswer(payment, log_index)
