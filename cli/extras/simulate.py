@@ -57,6 +57,7 @@ def simulate(
     jobs: int | None = options.number("--jobs", "How many processes. Default: one per core."),
     story: bool = options.flag("--story", "Print everything that happens in one run, as text."),
     accidents: bool = options.flag("--accidents", "Simulate operator mistakes, such as starting a node from old data."),
+    payments: bool = options.flag("--payments", "Simulate a large venue whose references of payments get lost."),
     remedies: bool = options.flag("--remedies", "Disable each safeguard in turn, and check that some run then fails."),
     without: str | None = options.text(
         "--without", "REMEDY", "Disable this safeguard, to see what it prevents. --remedies lists them."
@@ -83,7 +84,7 @@ def simulate(
         raise WrongUsageError(f"--nodes takes 1 to {MAX_NODES}")
     if story and (seed is None or seeds not in (None, 1)):
         raise WrongUsageError("--story tells one life; name it with --seed")
-    for name in ("seed", "seeds", "nodes", "steps", "accidents", "without"):
+    for name in ("seed", "seeds", "nodes", "steps", "accidents", "payments", "without"):
         if remedies and context.params[name]:
             raise WrongUsageError(f"--remedies chooses the lives for each remedy; leave out --{name}")
     steps = steps if steps is not None else DEFAULT_STEPS
@@ -95,16 +96,19 @@ def simulate(
     if remedies:
         raise typer.Exit(_find_faults(jobs, write, output))
     remedy = None if without is None else _remedy_named(without)
-    accidents = accidents or (remedy is not None and remedy.life is _life(accidents=True))
+    accidents = accidents or (remedy is not None and remedy.life is _life("--accidents"))
+    if accidents and payments:
+        raise WrongUsageError("--payments has faults of its own; leave out --accidents, or a remedy against them")
+    kind = "--accidents" if accidents else "--payments" if payments else ""
     with nullcontext() if remedy is None else switched_off(remedy):
         if story:
             assert seed is not None
-            raise typer.Exit(_tell_story(seed, steps, _focus(nodes, accidents, remedy), accidents))
+            raise typer.Exit(_tell_story(seed, steps, _focus(nodes, kind, remedy), kind))
         first = seed if seed is not None else 1
         default_count = 1 if seed is not None else DEFAULT_SEEDS
         count = seeds if seeds is not None else default_count
         # --without patches the code only in this process, so worker processes must not be used with it.
-        raise typer.Exit(_run(first, count, nodes, steps, jobs if remedy is None else 1, accidents, remedy, output))
+        raise typer.Exit(_run(first, count, nodes, steps, jobs if remedy is None else 1, kind, remedy, output))
 
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
@@ -127,22 +131,23 @@ def _remedy_named(name: str) -> Remedy:
     return remedy
 
 
-def _focus(nodes: int | None, accidents: bool, remedy: Remedy | None) -> Focus:
+def _focus(nodes: int | None, kind: str, remedy: Remedy | None) -> Focus:
     """Returns the Focus, which narrows the simulation's random choices.
 
     `--without REMEDY` gets the Focus that `--remedies` uses for that remedy, so a seed gives the same run in both.
     """
     from raftbook.extras.simulator.mix import NO_FOCUS
 
-    focus = remedy.focus if remedy is not None and remedy.life is _life(accidents) else NO_FOCUS
+    focus = remedy.focus if remedy is not None and remedy.life is _life(kind) else NO_FOCUS
     return focus._replace(member_count=nodes or focus.member_count)
 
 
-def _life(accidents: bool) -> Life:
+def _life(kind: str) -> Life:
     from raftbook.extras.simulator.accidents import live_with_accidents
     from raftbook.extras.simulator.life import live
+    from raftbook.extras.simulator.payment_life import live_with_payments
 
-    return live_with_accidents if accidents else live
+    return {"": live, "--accidents": live_with_accidents, "--payments": live_with_payments}[kind]
 
 
 def _run(
@@ -151,7 +156,7 @@ def _run(
     nodes: int | None,
     steps: int,
     jobs: int,
-    accidents: bool,
+    kind: str,
     remedy: Remedy | None,
     output: OutputFormat | None,
 ) -> int:
@@ -166,22 +171,22 @@ def _run(
             advance()
             if isinstance(outcome, Violation):
                 flags = "" if nodes is None else f" --nodes {nodes}"
-                flags += " --accidents" if accidents else ""
+                flags += f" {kind}" if kind else ""
                 flags += "" if remedy is None else f' --without "{remedy.name}"'
                 again = f"`raftbook simulate --seed {outcome.seed} --steps {steps}{flags} --story`"
                 tell(f"seed {outcome.seed} broke a promise: {outcome.summary}; repeat it with {again}")
             if done % LINE_EVERY_LIVES == 0 and not sys.stderr.isatty():
                 tell(f"{done} of {count} lives")
 
-        seeds, focus = range(first, first + count), _focus(nodes, accidents, remedy)
+        seeds, focus = range(first, first + count), _focus(nodes, kind, remedy)
         summary = run_campaign(
-            seeds, steps=steps, focus=focus, processes=min(jobs, count), life=_life(accidents), on_life=on_life
+            seeds, steps=steps, focus=focus, processes=min(jobs, count), life=_life(kind), on_life=on_life
         )
-    print_result(_document(summary, first, steps, accidents), output, _view)
+    print_result(_document(summary, first, steps, kind), output, _view)
     return 1 if summary.violations else 0
 
 
-def _document(summary: Summary, first: int, steps: int, accidents: bool) -> Json:
+def _document(summary: Summary, first: int, steps: int, kind: str) -> Json:
     from raftbook.extras.simulator.reach import never_seen, refused_shares
 
     return {
@@ -199,8 +204,8 @@ def _document(summary: Summary, first: int, steps: int, accidents: bool) -> Json
         "longest_recovery_s": round(max(summary.recoveries_s, default=0.0), 3),
         "longest_convergence_s": round(max(summary.convergences_s, default=0.0), 3),
         "longest_honest_wait": summary.longest_honest_wait,
-        # Runs with --accidents do not count commands and events, so they cannot say which never occurred.
-        "never_seen": {} if accidents else never_seen(summary),
+        # Runs with --accidents or --payments do not count commands and events, so they cannot say which never occurred.
+        "never_seen": {} if kind else never_seen(summary),
         "refused_shares": {reason: round(share, 4) for reason, share in refused_shares(summary).items()},
         **{name: dict(sorted(getattr(summary, name).items())) for name in COUNTS},
         "violations": [violation._asdict() for violation in summary.violations],
@@ -246,10 +251,10 @@ def _view(document: Json) -> Group:
     return Group(table, note, *unseen)
 
 
-def _tell_story(seed: int, steps: int, focus: Focus, accidents: bool) -> int:
+def _tell_story(seed: int, steps: int, focus: Focus, kind: str) -> int:
     told: list[str] = []
     try:
-        outcome = _life(accidents)(seed, steps=steps, focus=focus, story=told)
+        outcome = _life(kind)(seed, steps=steps, focus=focus, story=told)
     except AssertionError as error:
         code, end = 1, f"seed {seed} broke a promise: {type(error).__name__}: {error}"
     else:

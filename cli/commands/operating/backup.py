@@ -35,6 +35,7 @@ class Flaw(StrEnum):
     GAPS = "gaps"
     DAMAGE = "damage"
     UNCONFIRMED = "unconfirmed"
+    REFERENCES = "references"
 
 
 @app.command()
@@ -45,17 +46,20 @@ def backup(
     data_dir: DataDir = None,
     accept: Annotated[
         list[Flaw] | None,
-        options.text("--accept", "FLAW", "Exit with 0 despite gaps, damage or unconfirmed. Repeatable.", default=...),
+        options.text(
+            "--accept", "FLAW", "Exit with 0 despite gaps, damage, references or unconfirmed. Repeatable.", default=...
+        ),
     ] = None,
     output: options.Output = None,
 ) -> None:
-    """Copies the log, snapshots and history of a node, and checks the copy.
+    """Copies the log, snapshots, history and references of a node, and checks the copy.
 
     Run it on the machine of the node, which can keep running. The backup is finished when DIR has the file backup.json.
     `raftbook log` reads DIR like the folder of a node.
 
     It refuses to back up a node whose log is behind the other nodes'.
-    If the history has gaps or damage, or no majority confirms the log, it writes the backup, but exits with 1.
+    It writes the backup, but exits with 1, if the history has gaps or damage, if references of the last 30 days'
+    payments are missing, or if no majority confirms the log.
     """
     import msgspec
 
@@ -87,6 +91,7 @@ def backup(
         "compared with": ", ".join(progress.asked) or "no other node",
         "digest": checked.digest,
         "history": _history_text(checked),
+        "references": _references_text(checked),
         "size": f"{size_bytes / 2**20:,.1f} MiB",
         "backup id": manifest.backup_id,
     }
@@ -115,6 +120,12 @@ def _flaws(checked: Checked, doubt: str | None) -> list[tuple[Flaw, str]]:
     elif history is None or history.gaps:
         text = f"The history is incomplete, as that of {checked.node} is; back up another node, or try again later"
         flaws.append((Flaw.GAPS, text))
+    if checked.references.missing:
+        text = (
+            f"Of the references of payments, {_references_text(checked)}. A large venue would take no payments after a "
+            f"restore. Back up another node, or try again when {checked.node} runs this release and has no alert"
+        )
+        flaws.append((Flaw.REFERENCES, text))
     return flaws
 
 
@@ -191,6 +202,7 @@ def restore(
         "log_index": checked.log_index,
         "digest": checked.digest,
         "history": msgspec.to_builtins(checked.history),
+        "references": msgspec.to_builtins(checked.references),
         **restored._asdict(),
         "url": loaded.url(node_id),
         "next": start_command(config, node_id, data_dir),
@@ -199,6 +211,7 @@ def restore(
     told = (
         f"{node_id} is restored, with the log up to entry {checked.log_index} of {made_at} UTC.\n"
         f"History: {_history_text(checked)}.\n"
+        f"References of payments: {_references_text(checked)}.\n"
         "An API key that was revoked after that time works again, until you revoke it again.\n"
         f"The cluster has the new id {restored.cluster_id}.\n{_advice(restored, node_id)}\n"
         + ("It needs the API keys of the backup.\n" if practice and loaded.security.require_keys else "")
@@ -260,6 +273,11 @@ def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> 
     except OSError as error:
         raise StorageError(f"cannot write {config_file}: {error.strerror}; give another --data-dir") from error
     return restored
+
+
+def _references_text(checked: Checked) -> str:
+    parts = " and ".join(f"{first} to {last}" for first, last in checked.references.missing)
+    return f"those of entries {parts} are missing" if parts else "complete for the last 30 days"
 
 
 def _history_text(checked: Checked) -> str:

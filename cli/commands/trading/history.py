@@ -176,8 +176,8 @@ def transfers(
 
 async def _risk_of_waiver(_fields: Json, _client: object) -> str:
     return (
-        "Payments then go on, though the histories lack some of the last 30 days. If an app repeats one of those, it "
-        "pays AGAIN. Do this only if no node and no backup has that history."
+        "Payments then go on, though all nodes lack some references of the last 30 days. If an app repeats one of "
+        "those payments, it pays AGAIN. Do this only if no backup has them."
     )
 
 
@@ -185,7 +185,7 @@ submits(
     history_app,
     "waive-references",
     WaiveReferences,
-    "Lets payments go on after all histories have lost some of the last 30 days. A repeat of a lost one pays again.",
+    "Lets payments go on after all nodes have lost some references. A repeat of a lost payment pays again.",
     None,
     _risk_of_waiver,
 )

@@ -15,7 +15,7 @@ from pathlib import Path
 from random import SystemRandom
 from typing import NamedTuple
 
-from raftbook.basics.file_names import HISTORY_PATH
+from raftbook.basics.file_names import HISTORY_PATH, REFERENCES_PATH
 from raftbook.cluster.config.cluster import Address, Config, NodeConfig, parse_address
 from raftbook.cluster.maintenance.inquiries import ask_nodes, may_have_log
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
@@ -197,7 +197,7 @@ def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, en
         disk.create(RESTORING_NAME)
         disk.sync_directory()
         for name in backup.manifest.files:
-            if name == HISTORY_PATH or is_snapshot_name(name):
+            if name in (HISTORY_PATH, REFERENCES_PATH) or is_snapshot_name(name):
                 _copy(backup.folder / name, folder / name)
         # Write the log anew instead of copying it, since its segments name their node.
         log = inspect(source.disk)

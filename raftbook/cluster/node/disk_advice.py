@@ -23,13 +23,17 @@ def advise(space: FreeSpace, margin_bytes: int, history: Footprint | None) -> st
         return f"{advice}; the history has not reported how much it can free"
     if history.has_reader:
         return f"{advice}; first end the program that keeps reading its history, which may free enough"
-    max_bytes = (history.disk_bytes - wanted_bytes - history.references_bytes) // _MIB * _MIB
+    # The index of references grows by the payments that are removed. The lowest limit may do without the extra eighth.
+    left_bytes = history.disk_bytes - wanted_bytes
+    max_bytes = max(left_bytes - history.references_bytes, min(left_bytes, _MIB)) // _MIB * _MIB
     kept_bytes = database_share(max_bytes, has_large_blocks=False)
+    removed_share = max(0, 1 - kept_bytes / history.size_bytes)
+    freed_bytes = history.disk_bytes - kept_bytes - removed_share * history.references_bytes
     first_bytes = history.work_bytes - space.figures.free_bytes - lendable_bytes(space.figures, margin_bytes)
-    if kept_bytes <= history.fixed_bytes or first_bytes >= space.missing_bytes:
+    if kept_bytes <= history.fixed_bytes or first_bytes >= space.missing_bytes or freed_bytes < space.missing_bytes:
         return f"{advice}; the history's limits cannot free that much, so do not lower them"
     first = f"free only {first_bytes:,} bytes, " if first_bytes > 0 else ""
     return (
         f"{advice}, or {first}set `max_bytes = {max_bytes}` under [history] and restart the node, which deletes about "
-        f"{max(0, 1 - kept_bytes / history.size_bytes):.0%} of its history, the oldest trades first"
+        f"{removed_share:.0%} of its history, the oldest trades first"
     )

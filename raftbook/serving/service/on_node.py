@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, cast
@@ -26,6 +27,7 @@ from raftbook.formats.json.admission import mistake_in
 from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
 from raftbook.queries.references import is_known
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
+from raftbook.records.history.extent import Span
 from raftbook.security.hmac_secrets import read_master
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.archived_trades import latest_trades
@@ -189,8 +191,8 @@ class NodeExchangeService(ExchangeService):
             return  # The command will be refused anyway.
         if self._node_service.may_lose_history(command.node_id):
             raise InvalidCommandError(
-                f"accept_history_loss: {command.node_id} may have the only copy of some history; ask another node, "
-                "whose history has no gap, or set this field to give that part up",
+                f"accept_history_loss: {command.node_id} may have the only copy of some history or references; "
+                "ask another node, which lacks neither, or set this field to give that part up",
                 "accept_history_loss",
             )
 
@@ -231,6 +233,12 @@ class NodeExchangeService(ExchangeService):
 
     async def times_of_reference(self, account: str, reference: str, wait_s: float) -> tuple[int, int]:
         return await times_of_reference(self._node_service, account, reference, wait_s)
+
+    async def missing_references(self, wait_s: float) -> tuple[Span, ...] | None:
+        """The log indexes whose payments this node should know and does not, or None if its index does not answer."""
+        with suppress(NotReadyError):
+            return await self._node_service.references.missing(None, wait_s)
+        return None
 
     # Checking and submitting the commands of one HTTP request.
 

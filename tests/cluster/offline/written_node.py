@@ -62,7 +62,7 @@ class WrittenNode:
         """An entry in the log and, where it is one, in the state; returns its index."""
         index = self.log.last_index + 1
         if raw[:1] == REGULAR_COMMAND:
-            self.state.apply(index, raw[1:])
+            self.last_result = self.state.apply(index, raw[1:])
         else:
             self.state.advance(index, decode_voters(raw))
         self.digests[index] = self.state.chain_digest.hex()

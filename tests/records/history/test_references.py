@@ -78,7 +78,7 @@ class Node:
     def start(self):
         self.store = Store(self.folder / "history", is_durable=False)
         settings, clock = Settings(str(self.folder), False, 1 << 40, 0, 0), count(0, 2).__next__
-        self.searches = ReferenceSearches(settings, self.sent.append, self._report, lambda _: True, clock)
+        self.searches = ReferenceSearches(settings, self.sent.append, self._report, clock)
         self.searches.attach(self.store)
 
     def _report(self, cause):

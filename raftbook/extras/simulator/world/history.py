@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from math import inf
 from pathlib import Path
+from random import Random
 from typing import Any, cast
 
 from msgspec.structs import replace
@@ -23,17 +24,19 @@ from raftbook.errors import RaftbookError
 from raftbook.extras.simulator.world.machine import Machine
 from raftbook.records.history.lookups import Items
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
-from raftbook.records.history.worker.messages import Frames, Missing, Told, decode_from_node
+from raftbook.records.history.worker.messages import AgreedTime, Frames, Missing, Told, decode_from_node, frame
 from raftbook.records.history.worker.process import HistoryProcess
 from raftbook.state_machine import StateMachine
+from raftbook.vocabulary.types import DAY_NS
 
 
 class SimulatedHistory(HistoryClient):
     """The production HistoryClient, extended to stand in for the history database's child process and its socket."""
 
-    def __init__(self, node: Machine, folder: Callable[[], str], pause_s: float, *parts: Any) -> None:
+    def __init__(self, node: Machine, folder: Callable[[], str], pause_s: float, random: Random, *parts: Any) -> None:
         super().__init__(*parts)
         self._node, self._folder, self._pause_s = node, folder, pause_s
+        self._random, self._hangs_until = random, -inf
         self._reader: asyncio.StreamReader | None = None
         self._history: HistoryProcess | None = None
         self._sent: list[bytes] = []
@@ -71,6 +74,14 @@ class SimulatedHistory(HistoryClient):
     def wait(self) -> int:
         return -signal.SIGKILL
 
+    def hang(self, duration_s: float) -> None:
+        """Stops the process for a while, as a disk that hangs does."""
+        self._hangs_until = self._node.clock() + duration_s
+
+    def trim(self, before: int) -> None:
+        """Has retention remove all items before this time."""
+        self._write(frame(AgreedTime(before + DAY_NS)))
+
     def _wake_in(self, delay_s: float) -> None:
         if (at := self._node.clock() + delay_s) < self._wakes_at:
             self._wakes_at = at
@@ -79,9 +90,15 @@ class SimulatedHistory(HistoryClient):
     def _work(self, at: float) -> None:
         if at != self._wakes_at or self._reader is None:
             return
+        if (hangs_s := self._hangs_until - self._node.clock()) > 0:
+            self._wakes_at = inf
+            self._wake_in(hangs_s + 0.001)
+            return
         if self._history is None:
-            settings = replace(self._settings, folder=self._folder())
-            self._history = HistoryProcess(self._reader.feed_data, settings, TermsCache(self._terms), self._node.clock)
+            settings, terms = replace(self._settings, folder=self._folder(), keep_days=1), TermsCache(self._terms)
+            self._history = HistoryProcess(
+                self._reader.feed_data, settings, terms, self._node.clock, self._random.randbytes
+            )
         history, sent, self._sent, self._wakes_at = self._history, self._sent, [], inf
         history.receive(b"".join(sent))
         if b"" in sent:

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial
+from random import Random
 from tempfile import TemporaryDirectory
 from typing import Final, NoReturn
 
@@ -104,6 +105,7 @@ class SimulatedNode(Machine):
         self.service.start()
 
     def _host(self) -> Host:
+        salts = Random(f"{self._cluster.seed}/{self.machine}/{self.life}")  # noqa: S311 (it makes no secret)
         return Host(
             halt=self._halt,
             clock=self.clock,
@@ -114,7 +116,9 @@ class SimulatedNode(Machine):
             log_worker=self._worker,
             fork=partial(SimulatedChild, self),
             prepare=self._prepare,
-            new_history=partial(SimulatedHistory, self, self._history_path, self._cluster.settings.history_pause_s),
+            new_history=partial(
+                SimulatedHistory, self, self.history_path, self._cluster.settings.history_pause_s, salts
+            ),
             new_replay=partial(SimulatedReplay, self.stored),
         )
 
@@ -138,7 +142,7 @@ class SimulatedNode(Machine):
         delay_s = self.random.uniform(0.0, self._cluster.settings.longest_installation_s)
         self.later(delay_s, lambda: on_done(installation, try_to_prepare(installation)))
 
-    def _history_path(self) -> str:
+    def history_path(self) -> str:
         self._history_folder = self._history_folder or TemporaryDirectory(prefix="raftbook-simulation-")
         return self._history_folder.name
 

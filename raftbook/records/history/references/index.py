@@ -13,7 +13,7 @@ It reads new payments into memory, and writes them to its file in large batches.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from pathlib import Path
 from typing import Final
@@ -67,6 +67,7 @@ ENTRIES_PER_BATCH: Final = 100_000
 """So many references wait in memory, where they take 20 MB. A smaller batch would write the same buckets more often."""
 _MOST_WAITING: Final = 1_000_000
 """While the file cannot be written, so many references wait in memory. Retention then makes a hole of later ones."""
+_FILE_BYTES_PER_ENTRY: Final = 60
 _PAYMENTS_PER_STEP: Final = 500
 _decode_value: Final = msgspec.msgpack.Decoder(int | HoldRecord).decode
 
@@ -78,10 +79,16 @@ class ReferenceIndex:
     """
 
     def __init__(
-        self, store: Store, path: Path | None, *, is_durable: bool = False, waivers: tuple[Waiver, ...] | None = None
+        self,
+        store: Store,
+        path: Path | None,
+        random_bytes: Callable[[int], bytes] = os.urandom,
+        waivers: tuple[Waiver, ...] | None = None,
+        *,
+        is_durable: bool = False,
     ) -> None:
         """`waivers` are those of an index that this one replaces."""
-        self.store, self._path, self._is_durable = store, path, is_durable
+        self.store, self._path, self._random_bytes, self._is_durable = store, path, random_bytes, is_durable
         self._open()
         if not self._file.note:
             # A history that has gaps and no index is from release 0.15.0, which wrote that file only when it had to.
@@ -100,9 +107,9 @@ class ReferenceIndex:
 
     def _open(self) -> None:
         self._file = Buckets(self._path, is_durable=self._is_durable)
-        self._stored = decode_note(self._file.note) if self._file.note else Note(os.urandom(16))
+        self._stored = decode_note(self._file.note) if self._file.note else Note(self._random_bytes(16))
         self._coverage, self._days = self._stored.coverage, self._stored.days
-        self._file_id = int.from_bytes(os.urandom(7))
+        self._file_id = int.from_bytes(self._random_bytes(7))
         self._waiting: dict[bytes, bytes] = {}
         """The entries that were read, and are not in the file yet, by their keys."""
         self._written = self._coverage
@@ -238,10 +245,11 @@ class ReferenceIndex:
             return False
         return True
 
-    def secure(self, log_index: int, *, may_write: bool = True) -> None:
+    def secure(self, log_index: int, fits: Callable[[int], bool], *, may_write: bool = True) -> None:
         """Writes the references up to this log index to the file, before retention removes them from the history.
 
-        Without `may_write`, it only reads them into memory.
+        Without `may_write`, it only reads them into memory. It adds later ones while their size `fits` on the disk,
+        since a large batch fills the file's pages better.
         """
         if not self._confirm() or not self._is_unwritten(log_index):
             return
@@ -251,6 +259,12 @@ class ReferenceIndex:
             self.step()
         self._must_write |= self._is_unwritten(log_index)
         if may_write and self._must_write:
+            while (
+                0 < len(self._waiting) < ENTRIES_PER_BATCH
+                and fits(_FILE_BYTES_PER_ENTRY * len(self._waiting))
+                and (span := self._next_span())
+            ):
+                self._read(span)
             for _ in self._write():
                 self._file.checkpoint()  # The disk may be nearly full.
 
@@ -269,7 +283,7 @@ class ReferenceIndex:
         """About the disk space that the next batch needs."""
         unread = payments_after(self.store.reader(), self._coverage.through, self._keep_from())
         sizes = (len(entry_of(bytes(12), 0, encode_plain(one.value))) for one in islice(unread, ENTRIES_PER_BATCH))
-        return (sum(map(len, self._waiting.values())) + sum(sizes)) * 8 // 5
+        return (sum(map(len, self._waiting.values())) + sum(sizes)) * 3 // 2
 
     def _next_span(self) -> Span | None:
         """The next log indexes to read: those of a hole that the history has got, or else the newest."""

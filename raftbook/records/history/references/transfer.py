@@ -36,10 +36,12 @@ def is_contradicted(note: Note, history: Connection, extent: Extent) -> bool | N
     return first_place_in(history, index - 1) != note.witness
 
 
-def check_origin(note: Note, index: int, watermarks: Mapping[str, int], history: Connection, extent: Extent) -> None:
+def check_origin(
+    note: Note, index: int, watermarks: Mapping[str, int], history: Connection | None, extent: Extent
+) -> None:
     """Raises UnfitIndexError if an index has entries that the log up to `index` lacks, as far as evidence shows."""
     is_proven = note.proof is None or note.proof.holds(watermarks)
-    if note.witness.log_index > index or not is_proven or is_contradicted(note, history, extent):
+    if note.witness.log_index > index or not is_proven or (history and is_contradicted(note, history, extent)):
         raise UnfitIndexError("it has entries that this log lacks")
 
 

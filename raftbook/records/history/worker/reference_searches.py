@@ -5,6 +5,7 @@ Payments wait for these queries. So each is answered as soon as it arrives, unle
 
 from __future__ import annotations
 
+import os
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
@@ -25,6 +26,7 @@ from raftbook.records.history.references.note import decode_note
 from raftbook.records.history.references.transfer import Draft, check_origin, page_of
 from raftbook.records.history.store import Store, open_to_read
 from raftbook.records.history.worker import quarantine
+from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import Answered, FromHistory, Notice, Settings, Unsettled, encode
 
 ADOPTED_REFERENCES_NAME: Final = "adopted-references.sqlite"
@@ -42,12 +44,13 @@ class ReferenceSearches:
         settings: Settings,
         send: Callable[[FromHistory], None],
         report: Callable[[str], None],
-        has_room: Callable[[int], bool],
         clock: Callable[[], float],
+        random_bytes: Callable[[int], bytes] = os.urandom,
     ) -> None:
         self._folder, self._is_durable = Path(settings.folder), settings.is_durable
         self._path = self._folder / REFERENCES_NAME
-        self._send, self._report, self._has_room, self._clock = send, report, has_room, clock
+        self._send, self._report, self._limits, self._clock = send, report, Limits(settings), clock
+        self._random_bytes = random_bytes
         self.waiting: dict[int, ReferenceQuery | ImportReferences] = {}
         self._index: ReferenceIndex | None = None
         self._store: Store | None = None
@@ -66,10 +69,8 @@ class ReferenceSearches:
     def attach(self, store: Store) -> None:
         """Call it whenever the history is open and matches the log."""
         self._store, store.before_removal = store, self.secure
-        if self._index is not None:
-            self._index.store = store
         with self._reporting():
-            self._opened()
+            self._index_of(store)
         self._tell_if_unsettled()
 
     def detach(self) -> None:
@@ -85,14 +86,14 @@ class ReferenceSearches:
     def doubt(self, store: Store) -> None:
         """Sets the index aside with a history of an unknown log, unless its proof can show where it belongs."""
         with self._reporting():
-            if not (self._index or self._open(store)).has_proof:
+            if not self._index_of(store).has_proof:
                 raise UnfitIndexError("nothing confirms that it belongs to this log")
         self.close()
 
     def distrust(self, store: Store, gaps: list[Span]) -> None:
         """Call it before the history records gaps that it has had without knowing it."""
         with self._reporting():
-            (self._index or self._open(store)).distrust(gaps)
+            self._index_of(store).distrust(gaps)
 
     @property
     def _may_write(self) -> bool:
@@ -140,11 +141,16 @@ class ReferenceSearches:
         for _ in range(2):  # After a failure, the second turn keeps the references in memory.
             with self._reporting():
                 if (index := self._opened()) is not None:
-                    index.secure(log_index, may_write=self._may_write)
+                    index.secure(
+                        log_index, lambda size: not self._limits.is_nearly_out(size), may_write=self._may_write
+                    )
                 return
 
-    def unwritten_bytes(self) -> int:
-        return self._index.unwritten_bytes() if self._index and self._store else 0
+    def unwritten_bytes(self, store: Store) -> int:
+        size_bytes = 0
+        with self._reporting():
+            size_bytes = self._index_of(store).unwritten_bytes()
+        return size_bytes
 
     def _tell_if_unsettled(self) -> None:
         index = self._index
@@ -159,7 +165,7 @@ class ReferenceSearches:
         if not self._may_write:
             return False
         if not page.first and self._draft is None:
-            if not self._has_room(size_bytes := 2 * (page.size_bytes + index.size_bytes)):
+            if not self._limits.has_room(size_bytes := 2 * (page.size_bytes + index.size_bytes)):
                 self._failed_at = self._clock()
                 self._report(f"the disk needs {size_bytes:,} more free bytes for a copy of the index; free some space")
                 return False
@@ -223,13 +229,17 @@ class ReferenceSearches:
 
     def _opened(self) -> ReferenceIndex | None:
         if self._index is None and self._store is not None and self._may_write:
-            self._open(self._store)
+            self._index_of(self._store)
         return self._index if self._store else None
 
-    def _open(self, store: Store) -> ReferenceIndex:
-        delete_file(self._folder / _DRAFT_NAME)
-        self._index = ReferenceIndex(store, self._path, is_durable=self._is_durable, waivers=self._waivers)
-        self._inode = self._path.stat().st_ino
+    def _index_of(self, store: Store) -> ReferenceIndex:
+        if self._index is None:
+            delete_file(self._folder / _DRAFT_NAME)
+            self._index = ReferenceIndex(
+                store, self._path, self._random_bytes, self._waivers, is_durable=self._is_durable
+            )
+            self._inode = self._path.stat().st_ino
+        self._index.store = store
         return self._index
 
     def _set_aside(self, reason: UnfitIndexError) -> str:
