@@ -41,6 +41,11 @@ def fees_of(state: State, account: str, symbol: str) -> FeeRates | None:
     return fees.maker, fees.taker
 
 
+def has_own_fees(state: State, account: str, symbol: str) -> bool:
+    settlement = state.exchange.books[symbol].listing.settlement
+    return settlement is not None and account in settlement.own_fees
+
+
 def active_accounts(state: State) -> Collection[str]:
     """All accounts with money or live orders, and some idle ones. This is not a copy."""
     return state.exchange.registry.accounts.keys()

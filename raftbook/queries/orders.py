@@ -70,6 +70,12 @@ def trigger_price_of(state: State, order_id: int) -> int | None:
     return state.exchange.trigger_price(order_id)
 
 
+def has_legacy_rules(state: State, order_id: int) -> bool:
+    """Whether this is a live order of a list that follows the rules of feature level 8."""
+    order = state.exchange.registry.orders.get(order_id)
+    return isinstance(order, Order) and order.is_live and order.order_list is not None and order.order_list.is_legacy
+
+
 def earlier_fees_of(state: State, order_id: int) -> tuple[int, int] | None:
     """Returns the maker and taker fee rates of a live order, if they differ from the account's current rates.
 

@@ -21,7 +21,7 @@ INSTRUMENTS = [
     {"symbol": "POWER", "floor_price": "-50", "cap_price": "50", **MONEY},
 ]
 SYMBOLS = [one["symbol"] for one in INSTRUMENTS]
-NOT_KEPT = ("average_price", "visible_quantity", "trigger_price", "maker_fee", "taker_fee")
+NOT_KEPT = ("average_price", "visible_quantity", "trigger_price", "maker_fee", "taker_fee", "legacy_rules")
 KINDS = "plain plain plain plain market amount ioc fok post iceberg peg stop stop_limit trail gtd"
 MODES = ["none", "none", "cancel_newest", "cancel_oldest", "cancel_both", "decrement_and_cancel"]
 

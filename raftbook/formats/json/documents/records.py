@@ -9,11 +9,15 @@ from raftbook.vocabulary.fields import Index, Symbol, Time
 
 
 class AccountFees(TypedDict):
-    """What a new order of an account pays in an instrument, in percent."""
+    """What a new order of an account pays in an instrument, in percent.
+
+    With `own`, these fees were set for the account. They stay when those of the instrument change.
+    """
 
     symbol: Symbol
     maker_fee: SignedDecimalText
     taker_fee: DecimalText
+    own: NotRequired[bool]
 
 
 class NextStep(TypedDict):
@@ -114,6 +118,7 @@ class Order(TypedDict):
 
     If you read a stop that trails, `trigger_price` is the last trade at which it would be triggered now.
     If you read an open order that has kept earlier fees, `maker_fee` and `taker_fee` are its rates in percent.
+    If you read an open order of a list that follows the rules of level 8, it has `legacy_rules`.
     """
 
     order_id: int
@@ -151,6 +156,7 @@ class Order(TypedDict):
     trigger_price: NotRequired[str]
     maker_fee: NotRequired[str]
     taker_fee: NotRequired[str]
+    legacy_rules: NotRequired[bool]
 
 
 class RefusedListOrder(TypedDict):

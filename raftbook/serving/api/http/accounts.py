@@ -14,7 +14,7 @@ from raftbook.formats.json.documents import AccountValue
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import record_text
 from raftbook.queries import State
-from raftbook.queries.accounts import FeeRates, account_of, active_accounts, balances_of, fees_of
+from raftbook.queries.accounts import FeeRates, account_of, active_accounts, balances_of, fees_of, has_own_fees
 from raftbook.queries.listings import chosen_symbols, live_contracts
 from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of, quote_assets_of
 from raftbook.queries.worth import Medians, Prices, Worth, account_worth, assets_of_account, held_by, priced_symbols
@@ -91,7 +91,7 @@ class AccountHandlers(Handlers):
         async with self._service.reading(caller, size_of(reads.state, *filters)):
             state, log_index = reads.state, reads.state.index
             chosen = chosen_symbols(state, *filters)
-            read = reader_of(chosen, lambda symbol: fees_of(reads.state, account, symbol))
+            read = reader_of(chosen, lambda symbol: _fees_in(reads.state, account, symbol))
         fees = Parts.of(chosen.names, lambda symbol: _fees_document(symbol, read(symbol)))
         document = {**record_to_json(account_of(state, account)), "fees": fees}
         warning = KnownAccounts(state, caller).warning(account)
@@ -262,11 +262,16 @@ async def of_all_accounts[FoundT](
         await yield_now()
 
 
-def _fees_document(symbol: str, rates: FeeRates | None) -> Json | None:
+def _fees_in(state: State, account: str, symbol: str) -> tuple[FeeRates | None, bool]:
+    return fees_of(state, account, symbol), has_own_fees(state, account, symbol)
+
+
+def _fees_document(symbol: str, fees: tuple[FeeRates | None, bool]) -> Json | None:
+    rates, is_own = fees
     if rates is None:
         return None
     maker, taker = (decimal_text(rate, FEE_DECIMALS) for rate in rates)
-    return {"symbol": symbol, "maker_fee": maker, "taker_fee": taker}
+    return {"symbol": symbol, "maker_fee": maker, "taker_fee": taker, **({"own": True} if is_own else {})}
 
 
 def _texts(state: State, account: str, asset: str | None) -> list[Raw]:

@@ -18,7 +18,13 @@ from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import order_text
 from raftbook.queries import State
 from raftbook.queries.order_search import Conditions, found_orders, is_first_page, newest_orders, search_size
-from raftbook.queries.orders import earlier_fees_of, latest_client_order_ids, remembered_order, trigger_price_of
+from raftbook.queries.orders import (
+    earlier_fees_of,
+    has_legacy_rules,
+    latest_client_order_ids,
+    remembered_order,
+    trigger_price_of,
+)
 from raftbook.queries.venue import instruments_of
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import Endpoint, Handlers, HttpAnswer, read_endpoint
@@ -177,7 +183,7 @@ class OrderReadHandlers(Handlers):
         page = await self._service.slices.values(caller_of(request.scope).name, size, begin)
         headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
         instruments = instruments_of(self._reads.state)
-        listed = Items(range(min(limit, len(page))), lambda at: _text(*_unlisted(page[at]), instruments))
+        listed = Items(range(min(limit, len(page))), lambda at: _text(page[at], instruments))
         return HttpAnswer(listed, log_index, headers=headers)
 
     async def _ended_orders(self, request: Request, query: Query) -> HttpAnswer:
@@ -210,7 +216,7 @@ class OrderReadHandlers(Handlers):
         order = remembered_order(state, name, account)
         if order is None or not caller.is_for(order.account):  # Do not reveal that another account has such an order.
             raise _unknown_order(state, account, name)
-        return HttpAnswer(_text(*_unlisted(_listed(order, state)), instruments_of(state)), log_index)
+        return HttpAnswer(_text(_listed(order, state), instruments_of(state)), log_index)
 
 
 def is_about_ended(query: Query) -> bool:
@@ -229,20 +235,20 @@ def _unknown_order(state: State, account: str | None, name: int | str) -> Proble
 
 
 def _listed(order: OrderState, state: State) -> bytes:
-    """Encodes an order together with its current trigger price and its own fee rates (see `earlier_fees_of`).
+    """Encodes an order together with its current trigger price, its own fee rates and its list's rules.
 
-    Both are read now, since they may change before the answer is sent.
+    These are read now, since they may change before the answer is sent.
     """
     order_id = order.order_id
-    return msgpack.encode((encode_plain(order), trigger_price_of(state, order_id), earlier_fees_of(state, order_id)))
+    trigger_price, fees = trigger_price_of(state, order_id), earlier_fees_of(state, order_id)
+    return msgpack.encode((encode_plain(order), trigger_price, fees, has_legacy_rules(state, order_id)))
 
 
-_unlisted: Final = msgpack.Decoder(tuple[bytes, int | None, tuple[int, int] | None]).decode
+_unlisted: Final = msgpack.Decoder(tuple[bytes, int | None, tuple[int, int] | None, bool]).decode
 
 
-def _text(
-    order: bytes, trigger_price: int | None, fees: tuple[int, int] | None, instruments: Mapping[str, Instrument]
-) -> Raw:
+def _text(listed: bytes, instruments: Mapping[str, Instrument]) -> Raw:
+    order, trigger_price, fees, is_legacy = _unlisted(listed)
     text = order_text(order, instruments)
     if trigger_price is not None:
         price = price_text(trigger_price, instruments[decode_order(order).symbol])
@@ -250,4 +256,4 @@ def _text(
     if fees is not None:
         maker, taker = (decimal_text(rate, FEE_DECIMALS).encode() for rate in fees)
         text = b'%s,"maker_fee":"%s","taker_fee":"%s"}' % (text[:-1], maker, taker)
-    return Raw(text)
+    return Raw(b'%s,"legacy_rules":true}' % text[:-1] if is_legacy else text)

@@ -51,7 +51,7 @@ async def test_every_command_about_money_has_a_route(http):
     assert account == {
         "account": "alice",
         "status": "active",
-        "fees": [{"symbol": "SPOT", "maker_fee": "0.0000", "taker_fee": "0.1000"}],
+        "fees": [{"symbol": "SPOT", "maker_fee": "0.0000", "taker_fee": "0.1000", "own": True}],
     }
     assert (await http.get("/v1/accounts/nobody")).json()["fees"] == [
         {"symbol": "SPOT", "maker_fee": "-0.0500", "taker_fee": "0.2000"}

@@ -29,6 +29,12 @@ async def test_exit_orders_are_listed_as_inactive_and_canceling_one_cancels_the_
     assert unnamed["client_order_id"] == unnamed["client_list_id"] + "-2"
 
 
+async def test_only_the_open_orders_of_a_list_with_the_old_rules_say_so(http):
+    for name, rules in (("new", {}), ("old", {"legacy_rules": True})):
+        await http.post("/v1/order-lists", json={**bracket(name), **rules})
+    assert [one.get("legacy_rules") for one in (await http.get("/v1/orders")).json()] == 3 * [None] + 3 * [True]
+
+
 async def test_a_list_error_names_the_faulty_order_and_a_rejection_has_its_reason(http):
     for orders, words in [
         ('[{"side": "buy", "quantity": "1"}, {"side": "sell", "prize": "1"}]', "did you mean price?"),
