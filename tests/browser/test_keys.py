@@ -19,6 +19,7 @@ from raftbook.vocabulary.commands import CreateKey
 from raftbook.vocabulary.types import Role
 from tests.browser.conftest import ASSETS, INSTRUMENTS, PATIENCE_MS
 from tests.browser.test_page import enter
+from tests.support.certificates import security_of
 from tests.support.prepared_processes import PreparedCluster
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ ACCOUNTS = {"operator": ("*",), "trader": ("alice",), "watcher": ("alice",), "vi
 
 @asynccontextmanager
 async def guarded_cluster(
-    folder: Path, node_count: int, *, instruments: tuple = INSTRUMENTS, ranking: bool = False
+    folder: Path, node_count: int, *, instruments: tuple = INSTRUMENTS, ranking: bool = False, tls: bool = False
 ) -> AsyncIterator[PreparedCluster]:
     """It requires keys. By default, it has markets with and without money."""
     keys = tuple(
@@ -51,7 +52,8 @@ async def guarded_cluster(
     limits = LimitsConfig(storage_reserve_bytes=1 << 20)
     market = {"assets": ASSETS, "instruments": instruments}
     with PreparedCluster(folder, node_count=node_count, limits=limits, **market) as cluster:
-        cluster.config = msgspec.structs.replace(cluster.config, security=SecurityConfig(require_keys=True), keys=keys)
+        security = security_of(folder / "tls", cluster.node_ids) if tls else SecurityConfig(require_keys=True)
+        cluster.config = msgspec.structs.replace(cluster.config, security=security, keys=keys)
         cluster.config = msgspec.structs.replace(cluster.config, ranking=RankingConfig(enabled=ranking))
         cluster.read_key = format_key(KEYS["watcher"])
         await cluster.start_and_elect()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import re
 import time
 from decimal import Decimal
 from pathlib import Path
@@ -293,7 +294,7 @@ async def test_own_orders_are_updated_by_trade_and_cancel_events(blank: Page):
         const own = new own_orders.OwnOrders("me", {addDecimals,
           onFill: (fill) => fills.push([fill.role, fill.atEntry]), onEnd: (order) => ends.push(order.reason)});
         const order = (id, extra) => ({order_id: id, account: "me", symbol: "X", side: "buy", price: "1",
-          quantity: "5.0", filled_quantity: "0.0", leaves_quantity: "5.0", status: "open", ...extra});
+          quantity: "5.0", filled_quantity: "0.0", leaves_quantity: "5.0", notional: "0.0", status: "open", ...extra});
         own.apply({type: "snapshot", sequence: 4, orders: [order(1), order(2)]});
         const trade = (maker, taker, quantity) => ({event: "trade", symbol: "X", trade_id: 1, quantity,
           price: "1", taker_side: "sell", maker_order_id: maker, maker_account: "me", taker_order_id: taker});
@@ -497,7 +498,15 @@ BOOK = """const { LocalBook } = await import("/assets/market/book.js");
         ("{type: 'market', quantity: 9_000n}", "8870000n", "Only 8.000 of 9.000 can trade now."),
         ("{type: 'stop', stopPrice: 1_100n, quantity: 1_000n}", "1100000n", None),
         ("{type: 'stop', stopPrice: 1_000n}", None,
-         "The last price, 10.05, has already reached this stop price: the order is triggered at once."),
+         "The last price, 10.05, has already reached this stop price: the order will be refused."),
+        ("{type: 'stop', stopPrice: 1_000n, trailing: 100n}", None,
+         "The last price, 10.05, has already reached this stop price: the order starts to trail at once."),
+        ("{side: 'sell', type: 'stop_limit', stopPrice: 900n, price: 890n}", None, None),
+        ("{side: 'sell', type: 'stop_limit', stopPrice: 900n, price: 8_900n}", None,
+         "This price is 888.8% above the stop price, 9.00. The order cannot sell there."),
+        ("{side: 'sell', type: 'stop_limit', trailing: 2_000n, price: 800n}", None, None),
+        ("{side: 'sell', type: 'stop_limit', trailing: 2_000n, price: 80n}", None,
+         "This price is 90.0% below the price at which it would run, 8.04."),
     ],
 )  # fmt: skip
 async def test_the_order_form_estimates_the_cost_and_warns_about_a_bad_price(
@@ -505,6 +514,39 @@ async def test_the_order_form_estimates_the_cost_and_warns_about_a_bad_price(
 ):
     told = await run(blank, "order_estimate", f"{INSTRUMENT} {BOOK} return estimate({order})")
     assert (told["notional"], told["warning"]) == (notional, warning)
+
+
+@pytest.mark.parametrize(
+    ("last", "bid", "ask", "side", "price", "compared_with"),
+    [
+        (3_000, 2_990, 35_000, "buy", 29_900, "the last price"),
+        (3_000, 2_990, 35_000, "buy", 3_100, None),
+        (3_000, 2_990, 35_000, "sell", 2_990, None),
+        (3_000, 300, 3_010, "sell", 310, "the last price"),
+        (None, 2_990, 35_000, "buy", 29_900, "the best bid"),
+        (3_000, None, 35_000, "buy", 35_000, "the last price"),
+        (3_000, 1, None, "buy", 3_000, None),
+        (1_000, 2_990, 3_010, "buy", 3_010, None),
+        (9_000, 2_990, 3_010, "buy", 9_000, "the best ask"),
+    ],
+)
+async def test_one_far_price_in_the_market_neither_hides_a_typo_nor_causes_a_question(
+    blank: Page, last, bid, ask, side, price, compared_with
+):
+    levels = {name: [[str(one), "1"]] if one else [] for name, one in (("bids", bid), ("asks", ask))}
+    code = f"""{INSTRUMENT} {BOOK} book.apply({{type: "snapshot", sequence: 2, status: "trading", ...argument}});
+      book.lastPrice = {f"{last}00n" if last else "null"};
+      return estimate({{side: "{side}", price: {price}00n}}).doubt"""
+    doubt = await run(blank, "order_estimate", code, levels)
+    assert (doubt and re.search(r"the [a-z ]+", doubt)[0]) == compared_with
+
+
+async def test_below_level_9_a_stop_that_is_reached_is_said_to_run(blank: Page):
+    code = f"""{INSTRUMENT} {BOOK} venue_rules.venueRules.level = 8;
+      const {{ warning }} = estimate({{type: "stop", stopPrice: 1_000n}});
+      venue_rules.venueRules.level = 9;
+      return warning"""
+    assert (await run(blank, "order_estimate venue_rules", code)).endswith("the order is triggered at once.")
 
 
 # --- Charts ----------------------------------------------------------------------------------------------------------

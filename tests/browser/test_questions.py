@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from contextlib import asynccontextmanager
 from decimal import Decimal
 from random import Random
@@ -12,12 +13,14 @@ import pytest_asyncio
 from playwright.async_api import expect
 
 import raftbook
-from raftbook.security.signing import format_key
+from raftbook.security.signing import derive_public_key, format_key
+from raftbook.vocabulary.types import Role
 from tests.browser.accessibility import violations
 from tests.browser.conftest import ASSETS, PATIENCE_MS, PHONE
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_modules import run
 from tests.browser.test_venue import CONTRACT, TITLE, deposit, enter, open_with_key, order, press
+from tests.support.api_keys import key_of
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.waiting import until
 
@@ -381,3 +384,55 @@ async def test_a_refunded_question_shows_no_result_and_no_loss(url, page):
     await expect(cup.locator(".choice > b")).to_have_text(["Refunded"] * 3)
     await page.goto(f"{url}/#CUP-A")
     await expect(page.locator("#payout-rows tr").filter(has_text="CUP-A")).to_have_text("CUP-A was refunded")
+
+
+async def test_a_typed_amount_sells_only_that_part_of_a_bet(url, page, tmp_path):
+    book = [order("house", "sell", "400", "PART", "0.50"), order("house", "buy", "400", "PART", "0.48")]
+    enter(url, deposit("house", "500", "part"), contract("PART"), *book, order("alice", "buy", "400", "PART", "0.50"))
+    await open_with_key(page, f"{url}/questions#PART", "trader")
+    await offer(page, "No", "50", "Sell 26% of your bet on Yes")
+    await press(page, "Sell a part for 49.92 USD")
+    await told(page, "You got 49.92 USD.")
+    assert bet_of_alice(url, "PART") == [(296, Decimal("150.08"))]
+
+    await page.get_by_role("link", name="My bets").tap()
+    await page.locator("[data-bet=PART]", has_text="Sell a part").tap()
+    await expect(page.locator("#bet-send")).to_be_disabled()
+    await page.keyboard.type("5x")
+    await expect(page.locator("#bet-note")).to_have_text("Enter an amount in USD, such as 10.")
+    await page.fill("#bet-amount", "10")
+    await page.screenshot(path=tmp_path / "part.png")
+    await press(page, "Sell a part for 9.60 USD")
+    await told(page, "You got 9.60 USD.")
+    await page.screenshot(path=tmp_path / "mine.png")
+    assert bet_of_alice(url, "PART") == [(276, Decimal("140.48"))]
+
+
+async def test_a_question_with_opening_hours_says_when_it_closes_and_opens(url, page):
+    def hours(symbol, first, second):
+        times = [time.strftime("%H:%M", time.gmtime(time.time() + later * 3_600)) for later in (3.5, 9.5)]
+        phases = sorted(zip(times, (first, second), strict=True))
+        return {"op": "set_schedule", "symbol": symbol, "phases": [{"at": at, "status": one} for at, one in phases]}
+
+    enter(
+        url, contract("DAY"), hours("DAY", "closed", "trading"), contract("NIGHT"), hours("NIGHT", "trading", "closed")
+    )
+    await open_with_key(page, f"{url}/questions#DAY", "trader")
+    await expect(page.locator("#shown .meta")).to_have_text("Takes a break in 3 hours")
+    await page.goto(f"{url}/questions#NIGHT")
+    await expect(page.locator("#shown .meta")).to_have_text("Closed for now, opens in 3 hours")
+
+
+async def test_a_bet_with_a_revoked_key_says_so(url, page):
+    key = key_of(Role.TRADE, "shortkey")
+    enter(url, contract("LATE"), *quotes("LATE"))
+    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
+        names = {"key_id": key.key_id, "name": "late", "role": "trade", "accounts": ["alice"]}
+        client.submit({"op": "create_key", **names, "public_key": derive_public_key(key.secret)})
+    await page.goto(f"{url}/questions#LATE")
+    await use_key(page, format_key(key))
+    await offer(page, "Yes", "2", "Stake 2.00")
+    enter(url, {"op": "revoke_key", "key_id": key.key_id})
+    await press(page.locator("#key-dialog"), "Cancel")
+    await page.tap("#bet-send")
+    await expect(page.locator("#told")).to_contain_text("Nothing was betThis key was revoked.")

@@ -88,7 +88,7 @@ async def test_a_change_to_a_far_price_asks_first_and_tells_what_has_traded(venu
     await row.get_by_label("Price of order").fill("50")
     await page.keyboard.press("Enter")
     await press(dialog, "Change anyway")
-    await expect(page.locator("#toasts")).to_contain_text("So far: Sold 2 of 5 GADGET at 99.00")
+    await expect(page.locator("#toasts")).to_contain_text("Sold 2 of 5 GADGET at 99.00. The rest is in the book")
 
 
 async def test_each_tab_keeps_its_account_and_its_key_through_a_reload(venue: str, page: Page):

@@ -179,9 +179,9 @@ async def test_the_tickets_report_follows_its_order_to_the_end(venue: str, page:
     await enter_in_ticket(page, "buy", "100", "5")
     await expect(report).to_contain_text("In the book")
     enter(venue, order("other", "sell", "2", "TOLD", "100"))
-    await expect(report).to_have_text("Partly filled Buy 5 TOLD at 100.00. 2 of 5 traded.")
+    await expect(report).to_have_text("Partly filled Bought 2 of 5 TOLD at 100.00. The rest is in the book at 100.00.")
     enter(venue, order("other", "sell", "3", "TOLD", "100"))
-    await expect(report).to_have_text("Filled Buy 5 TOLD at 100.00.")
+    await expect(report).to_have_text("Filled Bought 5 TOLD at 100.00.")
 
     await enter_in_ticket(page, "buy", "99", "1")
     await page.get_by_label("Cancel order").click()
@@ -205,7 +205,8 @@ async def test_a_stop_that_ends_unfilled_leaves_a_notice_and_is_a_stop_in_past_o
     await expect(page.locator("#last-report b")).to_have_text("Waiting for the stop price")
     enter(venue, order("one", "buy", "2", "STOPS", "89"), order("other", "sell", "1", "STOPS", "89"))
     why = "There was nothing more to trade with."
-    await expect(page.locator("#last-report")).to_have_text(f"Canceled Sell 3 STOPS, stop 90.00. 1 of 3 traded. {why}")
+    note = f"Partly filled Sold 1 of 3 STOPS at 89.00. The rest was canceled. {why}"
+    await expect(page.locator("#last-report")).to_have_text(note)
     await expect(page.locator(".toast[data-stays=true]")).to_have_text(
         f"Canceled: Sell 3 STOPS, stop 90.00{why} 1 of 3 traded."
     )
@@ -315,16 +316,3 @@ async def test_after_an_earlier_outage_the_page_leaves_a_killed_node_at_once(pag
     assert tried[0] != used
     await page.locator("#connection[data-phase=live]").wait_for()
     pages.complaints[:] = [one for one in pages.complaints if "status of 503" not in one]
-
-
-async def test_the_operator_sees_an_open_hold_and_can_release_it(venue: str, page: Page):
-    hold = {"op": "hold", "account": "saver", "asset": "USD", "amount": "4", "reference": "<b>deal</b>"}
-    enter(venue, deposit("saver", "10", "s"), hold)
-    await open_with_key(page, f"{venue}/admin#accounts/saver", "operator")
-    await expect(page.get_by_role("columnheader", name="Held")).to_be_visible()  # The money is in no order.
-    await page.get_by_role("link", name="Money").click()
-    shown = row(page, "hold saver <b>deal</b>")
-    await expect(shown).to_contain_text("saver<b>deal</b>4")
-    await press(shown, "Release")
-    await press(page.get_by_role("dialog"), "Release")
-    await expect(shown).to_have_count(0)

@@ -229,6 +229,7 @@ async def test_a_deposit_with_a_lost_answer_shows_as_unknown_and_a_retry_counts_
     await expect(form).to_contain_text("25,000 can mean two numbers. Write 25000 or 25.")
     await fill(page, amount="25,00")
     await press(form, "Deposit")
+    await form.get_by_role("button", name="Deposit anyway").press("Space")  # The account is new.
     await expect(form).to_contain_text("Outcome unknown")
     await send(page, "Deposit")
     await expect(page.locator("#toasts")).to_contain_text("It was executed before, and counts once.")
@@ -447,9 +448,15 @@ async def test_the_operator_can_bust_a_trade_and_settle_and_correct_a_question(v
     await expect(page.get_by_label("Corrections and dividends").locator("tbody tr")).to_contain_text(made)
     await fits_a_phone(page, "money")
     await trader.click("#tab-balances")
-    lines = ["Dividend on GOLD: q11.50 USD", "RACE-ANN corrected: Ann took a short cut-8.00 USD", f"{TITLE}3.20 USD"]
-    await expect(trader.locator("#adjustment-rows tr")).to_contain_text(lines)
     await fits_a_phone(trader, "balances")
+    await press(trader, "Statement")
+    lines = [
+        "Dividend on GOLDq1+1.50 USD",
+        "RACE-ANN corrected: Ann took a short cut\N{MINUS SIGN}8.00 USD",
+        f"busted: {TITLE}Trade",
+    ]
+    await expect(trader.locator(".statement .lines tr")).to_contain_text(lines)
+    await trader.keyboard.press("Escape")
 
     await page.get_by_role("link", name="Money").click()
     await press(page, "Make a payment")

@@ -13,7 +13,7 @@ import { Commands } from "./trading/commands.js";
 import { isConfirmed } from "./frame/confirmation.js";
 import { DepthChart } from "./charts/depth_chart.js";
 import { clusterClock } from "./basics/cluster_clock.js";
-import { known } from "./basics/checks.js";
+import { known, messageOf } from "./basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "./basics/dom.js";
 import { formatUnits, grouped, unitsOf } from "./basics/format.js";
 import { Balances, Costs, Positions } from "./trading/funds.js";
@@ -24,7 +24,8 @@ import { Ladder } from "./market/ladder.js";
 import { fieldsOfLink, takeLink } from "./frame/link.js";
 import { MarketList } from "./market/markets.js";
 import { NodeList, nameOf } from "./connection/nodes.js";
-import { asNo, describe, Ticket } from "./trading/order_entry.js";
+import { Ticket } from "./trading/order_entry.js";
+import { asNo, describe } from "./trading/order_notes.js";
 import { OwnOrders, partText } from "./trading/own_orders.js";
 import { OwnOrdersView } from "./trading/own_orders_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
@@ -32,14 +33,16 @@ import { ignoreRepeats } from "./basics/repeats.js";
 import { saveReceipt } from "./trading/receipts.js";
 import { startShortcuts } from "./frame/shortcuts.js";
 import { Credentials } from "./connection/signing.js";
+import { Statement } from "./statement/statement.js";
 import { Steering } from "./frame/steering.js";
 import { Stream } from "./connection/stream.js";
 import { startTabs } from "./frame/tabs.js";
 import { startTheme } from "./frame/theme.js";
-import { toast } from "./basics/toasts.js";
+import { clearToasts, toast } from "./basics/toasts.js";
 import { auctionText, showConnection, TopBar } from "./frame/top_bar.js";
 import { TradesView } from "./market/trades.js";
 import { TradeTape } from "./market/trade_tape.js";
+import { venueRules } from "./basics/venue_rules.js";
 
 const BOOK_INTERVAL_MS = 100;
 const INSTRUMENTS_INTERVAL_MS = 15_000;
@@ -52,6 +55,8 @@ const ENDED_INTERVAL_MS = 1_000;
 const FILLS_SEARCHED = 1_000;
 /** No feed tells of an account's own fees. So they are read this often while the ticket shows a fee. */
 const FEES_INTERVAL_MS = 2_000;
+/** Nor does a feed tell of trigger prices, or of holds that will pay the account. */
+const POLL_INTERVAL_MS = 2_000;
 
 const nodes = new NodeList(location.origin);
 const credentials = new Credentials(sessionStorage, localStorage);
@@ -88,6 +93,8 @@ let tradesFeed = null;
 let ordersFeed = null;
 /** The log index for which the ledger was last asked. */
 let ledgerIndex = 0;
+/** Counts the requests for payouts. Only the latest one is wanted. */
+let payoutsAsked = 0;
 let balances = new Balances();
 /** @type {Feed | null} */
 let balancesFeed = null;
@@ -122,6 +129,7 @@ const ordersView = new OwnOrdersView(
   instrumentOf,
 );
 const balancesView = new BalancesView(api, instruments, assets);
+const statement = new Statement(api);
 const steering = new Steering(api);
 const startedTabs = startTabs();
 
@@ -182,7 +190,7 @@ async function loadInstruments() {
 async function loadAssets() {
   const [{ document: listed }] = await Promise.all([api.get("/v1/assets"), loadFees()]);
   for (const { asset, decimals } of listed) assets.set(asset, decimals);
-  byId("tab-balances").hidden = false;
+  byId("tab-balances").hidden = byId("open-statement").hidden = false;
   showFunds();
 }
 
@@ -237,6 +245,7 @@ async function keepInstruments() {
 
 /** @param {Instrument} chosen */
 function showInstrument(chosen) {
+  if (chosen !== instrument) commands.clearNote();
   instrument = chosen;
   marketList.show(chosen);
   showAssetNames(chosen);
@@ -383,8 +392,8 @@ function followTrades(followed) {
  */
 async function loadDay(followed) {
   try {
-    const { document, logIndex } = await api.get(`/v1/candles/${encodeURIComponent(followed.symbol)}?interval=1d&limit=1`);
-    if (instrument === followed) day = { instrument: followed, history: new CandleHistory(followed, "1d", document.candles, logIndex) };
+    const answer = await api.getInTheEnd(`/v1/candles/${encodeURIComponent(followed.symbol)}?interval=1d&limit=1`, () => instrument === followed);
+    if (answer !== null) day = { instrument: followed, history: new CandleHistory(followed, "1d", answer.document.candles, answer.logIndex) };
   } catch (error) {
     showProblem(error);
   }
@@ -400,6 +409,8 @@ function showAccount(chosen) {
   ticket.setHasAccount(isValid);
   if (!isValid) toast("bad", "Not an account name", "Use up to 36 letters, digits and . _ : - without spaces.");
   if (!isValid || chosen === account) return;
+  if (account !== "") clearToasts();
+  commands.clearNote();
   account = chosen;
   rememberAccount(chosen);
   offerAccounts(recentAccounts());
@@ -407,6 +418,7 @@ function showAccount(chosen) {
   own = new OwnOrders(chosen, { addDecimals, onFill: tellFill, onEnd: tellEnd });
   ordersView.show(own);
   const shown = own;
+  payoutsAsked += 1;
   /** @param {FeedMessage} message */
   const changed = (message) => {
     if (message.type === "snapshot") loadFills(shown, chosen); // There may have been some while nobody followed.
@@ -433,30 +445,49 @@ function showAccount(chosen) {
  * @param {OwnOrders} shown @param {string} of
  */
 async function loadFills(shown, of) {
-  const answer = await api.get(`/v1/fills?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}`).catch(showProblem);
-  if (answer === undefined) return;
-  shown.addPast(answer.document);
+  const answer = await api.getInTheEnd(`/v1/fills?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}`, () => shown === own).catch((error) => {
+    shown.pastProblem = refusalOf(error);
+  });
+  if (answer) shown.addPast(answer.document);
   ordersChanged();
 }
 
 /**
- * The latest lines of the ledger, for the corrections and dividends among them.
+ * The latest lines of the ledger, for the explanations of busted trades.
  * @param {OwnOrders} shown @param {string} of @param {number} index
  */
 async function loadLedger(shown, of, index) {
   ledgerIndex = index;
-  const answer = await api.get(`/v1/ledger?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}&at_least=${index}`).catch(showProblem);
-  if (answer === undefined || shown !== own || index !== ledgerIndex) return;
+  const answer = await api.getInTheEnd(`/v1/ledger?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}&at_least=${index}`, () => shown === own && index === ledgerIndex).catch(showProblem);
+  if (!answer) return;
   for (const { cause, trade_id: tradeId, explanation } of answer.document) if (cause === "trade_correction") shown.markCorrected(known(tradeId), explanation);
-  balancesView.showLedger(answer.document);
   ordersChanged();
 }
 
 /** @param {number} index */
 async function loadPayouts(index) {
-  const asked = account;
-  const answer = await api.get(`/v1/settlements?account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${index}`).catch(showProblem);
-  if (answer !== undefined && asked === account) balancesView.showPayouts(answer.document);
+  const asked = ++payoutsAsked;
+  const answer = await api.getInTheEnd(`/v1/settlements?account=${encodeURIComponent(account)}&limit=${PAST_SHOWN}&at_least=${index}`, () => asked === payoutsAsked).catch(showProblem);
+  if (answer) balancesView.showPayouts(answer.document);
+}
+
+/** The log index at which the trigger prices were read. */
+let triggersReadAt = 0;
+
+async function loadTriggerPrices() {
+  const shown = own;
+  if (shown === null || ![...shown.orders.values()].some((order) => order.status === "untriggered" && order.trailing_since !== undefined)) return;
+  if (api.logIndex === triggersReadAt && shown.triggerPrices.size > 0) return;
+  const answer = await api.get(`/v1/orders?status=untriggered&account=${encodeURIComponent(account)}&at_least=${shown.position ?? 0}`).catch(() => null);
+  // An old price would be untrue, so a failure shows none.
+  shown.triggerPrices = new Map(answer?.document.map((order) => [order.order_id, order.trigger_price]));
+  triggersReadAt = answer?.logIndex ?? 0;
+  ordersView.render();
+}
+
+function loadStatement() {
+  setText(byId("statement-title"), `Statement of ${account}`);
+  return statement.refresh(account);
 }
 
 /** @param {ApiEvent} event The first that an entry has for the account. */
@@ -476,8 +507,9 @@ async function loadEnded() {
     const asked = account;
     isEndedOutdated = false;
     if (areBustsOutdated && own !== null) await loadBusts(own);
-    const answer = await api.get(`/v1/orders?status=closed&account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${own?.position ?? 0}`).catch(showProblem);
-    if (answer !== undefined && asked === account) ordersView.showEnded(answer.document);
+    const target = /** @type {const} */ (`/v1/orders?status=closed&account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${own?.position ?? 0}`);
+    const answer = await api.getInTheEnd(target, () => asked === account && !byId("ended-orders").hidden).catch((error) => ordersView.showEnded([], refusalOf(error)));
+    if (answer) ordersView.showEnded(answer.document);
     await api.pause(ENDED_INTERVAL_MS);
   }
   isLoadingEnded = false;
@@ -486,8 +518,8 @@ async function loadEnded() {
 /** An order does not say that its trades were busted. The feed tells of later busts. @param {OwnOrders} shown */
 async function loadBusts(shown) {
   areBustsOutdated = false;
-  const answer = await api.get(`/v1/fills?account=${encodeURIComponent(account)}&limit=${FILLS_SEARCHED}&at_least=${shown.position ?? 0}`).catch(showProblem);
-  if (answer === undefined) areBustsOutdated = true;
+  const answer = await api.getInTheEnd(`/v1/fills?account=${encodeURIComponent(account)}&limit=${FILLS_SEARCHED}&at_least=${shown.position ?? 0}`, () => shown === own).catch(showProblem);
+  if (!answer) areBustsOutdated = true;
   else shown.noteBusts(answer.document.filter((fill) => fill.corrected));
 }
 
@@ -645,6 +677,12 @@ function showProblem(error) {
   if (error.key === credentials.key) openKeyDialog(keyProblem(error.code, error.key));
 }
 
+/** As `showProblem`. Returns the words for the table that stays empty. @param {unknown} error */
+function refusalOf(error) {
+  showProblem(error);
+  return inWords(error instanceof Refused ? error.code : undefined, messageOf(error));
+}
+
 const KEY = { role: "trade", advice: "If this exchange requires a key, paste it here. The secret of a key that can trade never leaves your browser." };
 const openKeyDialog = startKeyDialog(credentials, KEY, (linked) => {
   card = null;
@@ -670,6 +708,11 @@ byId("connection").addEventListener("click", () => {
 });
 // A link to a market that is opened in this tab changes only the fragment.
 addEventListener("hashchange", () => fieldsOfLink(location.hash) === null && followAddress());
+byId("statement-dialog").append(statement.node);
+byId("open-statement").addEventListener("click", () => {
+  loadStatement();
+  byId("statement-dialog").showModal();
+});
 byId("open-help").addEventListener("click", () => byId("help-dialog").showModal());
 
 ignoreRepeats("#submit, #ticket :is(input, select), #order-rows :is(button, input), #confirm-dialog button");
@@ -696,6 +739,7 @@ function toTicket(side) {
 
 const clusterView = new ClusterView(api, nodes, stream, (cluster, error) => {
   showConfirmed(api, cluster);
+  venueRules.level = cluster?.feature_level ?? venueRules.level;
   if (cluster === null) showProblem(error);
   else showSingleNode(cluster.nodes.length === 1 && cluster.is_instance !== true);
 });
@@ -715,4 +759,6 @@ stream.start();
 clusterView.start();
 keepInstruments();
 api.every(FEES_INTERVAL_MS, () => ticket.showsFee && api.logIndex !== feesReadAt && loadFees().catch(showProblem));
+api.every(POLL_INTERVAL_MS, loadTriggerPrices);
+api.every(POLL_INTERVAL_MS, () => byId("statement-dialog").open && loadStatement());
 setInterval(countDown, 1_000);

@@ -112,7 +112,9 @@ type NewOrder = Exit & {
 type TypedTicket = Record<"type" | "price" | "stopPrice" | "quantity" | "displayQuantity" | "timeInForce" | "expireTime", string> &
   Partial<Record<"trailingPercent" | "takeProfit" | "stopLoss", string>> & { side: Side; postOnly: boolean; isNo?: boolean };
 /** Each is null if it is missing or wrong. */
-type TicketUnits = Record<"price" | "stopPrice" | "quantity", bigint | null>;
+type TicketUnits = Record<"price" | "stopPrice" | "quantity", bigint | null> & { /** In hundredths of a percent. */ trailing?: bigint };
+/** The fields of an order that the user has changed, as typed. */
+type TypedChange = { price?: string; stop_price?: string; quantity?: string };
 /** What is wrong, by the name of the field. */
 type Errors = Record<string, string>;
 /** With `atEntry`, the order traded on arrival, so its report has told the user. */
@@ -123,6 +125,7 @@ type Fill = Pick<V1.Fill, "trade_id" | "timestamp" | "symbol" | "order_id" | "si
 type Child = Node | string;
 type Attribute = string | number | bigint | boolean | null | undefined;
 type NoticeKind = "good" | "bad" | "wait" | "plain";
+type Notice = [kind: NoticeKind, title: string, text: string];
 type Tell = (kind: NoticeKind, title: string, text: string) => void;
 /** The operator's page shows the panels after the first `refresh()`, and repeats that every few seconds. */
 type View = { panels: HTMLElement[]; refresh: () => unknown; showHealth?: (health: Health | null) => void };
@@ -134,7 +137,7 @@ type Column<Item> = { title: string; isNumber?: boolean; cell: (item: Item) => C
 /** The functions of buttons, by their texts. */
 type Actions = Record<string, () => unknown>;
 /** A report, or what the page knows in its place. */
-type Outcome = { status: V1.Report["status"] | "unknown"; reason?: string; detail?: string; warning?: string; events?: ApiEvent[] };
+type Outcome = { status: V1.Report["status"] | "unknown"; reason?: string; detail?: string; warning?: string; events?: ApiEvent[]; hold?: V1.Hold };
 
 /**
  * A field of a form is a line of text, unless it has `options` (one of them), `choices` (several of them) or `rows` (several

@@ -1,8 +1,8 @@
 // What the operator does to an account: money, credit, blocking, orders and keys.
 
-import { amountField, ask, assetOptions, handOver, inputOf } from "./forms.js";
+import { amountField, ask, assetOptions, doubtOfAccount, handOver, inputOf } from "./forms.js";
+import { counted } from "./parts.js";
 import { grouped } from "../basics/format.js";
-import { sentence } from "../basics/reasons.js";
 import { shorter } from "../trading/funds.js";
 
 /** @param {Venue} venue @param {string | undefined} value */
@@ -30,7 +30,7 @@ export async function transfer(venue, op, account, asset) {
     ],
     yes: verb,
     commands: (values) => [{ op, ...values }],
-    warning: ([command]) => (op === "deposit" ? similarAccounts(venue, String(command.account)) : null),
+    warning: ([command]) => (op === "deposit" ? doubtOfAccount(venue, command.account) : null),
     // The exchange also remembers a refusal by its reference, so a corrected transfer needs a new one.
     refused: (form) => {
       const input = inputOf(form, "reference");
@@ -43,15 +43,6 @@ export async function transfer(venue, op, account, asset) {
       return booked === undefined ? "" : `${shorter(grouped(booked.amount))} ${booked.asset} ${op === "deposit" ? "deposited for" : "withdrawn from"} ${booked.account}`;
     },
   });
-}
-
-/**
- * The node's warning, if it has not seen the account but knows a similar one. If this read fails, the command's answer says why.
- * @param {Venue} venue @param {string} account
- */
-async function similarAccounts(venue, account) {
-  const found = await venue.readSome(`/v1/accounts/${encodeURIComponent(account)}`, { ended: 0 }).catch(() => null);
-  return found?.warning?.includes("did you mean") ? sentence(found.warning) : null;
 }
 
 /**
@@ -73,7 +64,7 @@ export async function changeCredit(venue, account, balance = {}) {
 export function block(venue, account) {
   return ask(venue, {
     title: `Block ${account}?`,
-    text: "This cancels all its orders. Until you unblock it, it cannot trade, and no money leaves it. The orders do not come back then.",
+    text: "This cancels all its orders. Until you unblock it, it cannot trade, withdraw or pay. Its open holds can still be captured. The orders do not come back.",
     isDangerous: true,
     yes: "Block",
     commands: () => [{ op: "set_account_status", account, status: "blocked" }],
@@ -94,7 +85,7 @@ export function cancelAll(venue, account) {
     isDangerous: true,
     yes: "Cancel all orders",
     commands: () => [{ op: "cancel_all", account }],
-    done: () => `The orders of ${account} were canceled`,
+    done: (_, [{ events = [] }]) => `${counted(events.find((event) => event.event === "mass_canceled")?.canceled_count ?? 0, "order")} of ${account} canceled`,
   });
 }
 

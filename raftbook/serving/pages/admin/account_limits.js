@@ -1,7 +1,8 @@
 // The limits of accounts: a panel that shows and sets those of the venue, and one for those of an account.
 
 import { ask, WrongInput } from "./forms.js";
-import { button, facts, panel } from "./parts.js";
+import { facts, panel } from "./parts.js";
+import { button } from "../basics/table.js";
 import { grouped } from "../basics/format.js";
 
 /** @typedef {"max_open_orders" | "allowance"} Limit */

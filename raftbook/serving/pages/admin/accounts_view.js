@@ -1,13 +1,16 @@
-// All accounts, page by page, and one account with its limits, balances, positions, orders and keys.
+// All accounts, page by page, and one account with its limits, statement, positions, orders and keys.
 
 import { block, cancelAll, changeCredit, createKey, revokeKey, transfer, unblock } from "./account_actions.js";
+import { ownFeesPanel } from "./account_fees.js";
 import { accountLimits, venueLimits } from "./account_limits.js";
 import { tradesPanel } from "./adjustments.js";
-import { holdsPanel } from "./holds.js";
-import { amounts, button, facts, numbers, panel, POSITION_COLUMNS, statusPill, Table } from "./parts.js";
+import { release } from "./holds.js";
+import { facts, numbers, panel, POSITION_COLUMNS, statusPill } from "./parts.js";
+import { button, Table } from "../basics/table.js";
 import { element } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { TYPE_WORDS } from "../basics/reasons.js";
+import { Statement } from "../statement/statement.js";
 import { shorter } from "../trading/funds.js";
 
 const PAGE = 100;
@@ -97,12 +100,9 @@ function oneAccount(venue, account) {
    */
   const text = (title, name) => ({ title, cell: (item) => item[name] });
   const state = facts();
-  /** @type {Table<V1.Balance>} */
-  const balances = new Table({
-    columns: [text("Asset", "asset"), amounts("Balance", "balance"), amounts("Held", "held"), amounts("Credit", "credit_limit"), amounts("Free", "free")],
-    key: ({ asset }) => asset,
-    actions: (balance) => ({ Withdraw: () => transfer(venue, "withdraw", account, balance.asset), Credit: () => changeCredit(venue, account, balance) }),
-    empty: "No money.",
+  const statement = new Statement(venue.api, {
+    ofBalance: (balance) => ({ Withdraw: () => transfer(venue, "withdraw", account, balance.asset), Credit: () => changeCredit(venue, account, balance) }),
+    ofHold: (hold) => ({ Release: () => release(venue, hold) }),
   });
   /** @type {Table<V1.Position>} */
   const positions = new Table({
@@ -116,34 +116,33 @@ function oneAccount(venue, account) {
       text("Instrument", "symbol"),
       { title: "Side", cell: ({ side }) => element("span", { class: `${side}-text` }, side === "buy" ? "Buy" : "Sell") },
       { title: "Type", cell: ({ order_type: type }) => TYPE_WORDS[type] ?? type },
-      ...[numbers("Price", "price"), numbers("Stop price", "stop_price"), numbers("Quantity", "quantity"), numbers("Filled", "filled_quantity")],
+      ...[numbers("Price", "price"), numbers("Stop price", "stop_price"), numbers("Runs at", "trigger_price"), numbers("Quantity", "quantity"), numbers("Displayed", "display_quantity"), numbers("Filled", "filled_quantity")],
     ],
     key: (order) => order.order_id,
     empty: "No open orders.",
   });
   const keys = keyTable(venue);
   const limits = accountLimits(venue, account);
-  const holds = holdsPanel(venue, account);
+  const fees = ownFeesPanel(venue, account);
   const fills = tradesPanel(venue, account);
   const blocking = button("Block", () => block(venue, account));
   const unblocking = button("Unblock", () => unblock(venue, account));
 
   async function refresh() {
     const name = encodeURIComponent(account);
-    const [{ status, warning }, money, held, open, allKeys] = await Promise.all([
+    statement.refresh(account); // A slow history must not delay the rest.
+    const [{ status, warning, fees: rates }, held, open, allKeys] = await Promise.all([
       venue.readSome(`/v1/accounts/${name}`, { ended: 0 }),
-      venue.read(`/v1/balances?account=${name}`),
       venue.read(`/v1/positions?account=${name}`),
       venue.read(`/v1/orders?account=${name}`),
       venue.read("/v1/keys"),
       limits.refresh(),
-      holds.refresh(),
       fills.refresh(),
     ]);
     state.show({ Status: status === "blocked" ? "Blocked" : "Active", ...(warning !== undefined && { Warning: warning }) });
     blocking.hidden = status === "blocked";
     unblocking.hidden = !blocking.hidden;
-    balances.show(money);
+    await fees.show(rates);
     positions.show(held);
     orders.show(open);
     keys.show(allKeys.filter((key) => key.revoked_at === undefined && key.accounts.includes(account)));
@@ -153,11 +152,11 @@ function oneAccount(venue, account) {
     panels: [
       panel(`Account ${account}`, [blocking, unblocking], state.node),
       ...limits.panels,
-      panel("Balances", [button("Give credit", () => changeCredit(venue, account)), button("Deposit", () => transfer(venue, "deposit", account), "primary")], balances.node),
+      fees.node,
       panel("Positions", [], positions.node),
       panel("Open orders", [button("Cancel orders", () => cancelAll(venue, account))], orders.node),
       panel("Keys", [button("New key", () => createKey(venue, account))], keys.node),
-      holds.node,
+      panel("Statement", [button("Give credit", () => changeCredit(venue, account)), button("Deposit", () => transfer(venue, "deposit", account), "primary")], statement.node),
       fills.node,
     ],
     refresh,

@@ -2,8 +2,10 @@
 
 import { amountField, ask, assetOptions, WrongInput } from "./forms.js";
 import { FEES, MAX_POSITION } from "./instrument_actions.js";
-import { amounts, button, counted, MOST_ROWS, numbers, panel, Table } from "./parts.js";
+import { amounts, counted, numbers, panel } from "./parts.js";
+import { button, MOST_ROWS, Table } from "../basics/table.js";
 import { known, messageOf } from "../basics/checks.js";
+import { Refused } from "../connection/api.js";
 import { element } from "../basics/dom.js";
 import { grouped, showMoment } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
@@ -269,8 +271,15 @@ export function tradesPanel(venue, account) {
     empty: "No trades.",
   });
   const read = () => (account === undefined ? venue.read(`/v1/trades?limit=${TRADES_SHOWN}`) : venue.read(`/v1/fills?account=${encodeURIComponent(account)}&limit=${MOST_ROWS}`));
-  // The history may be unavailable. The rest of the view must work then too.
-  const refresh = () => read().then((trades) => table.show(trades), (error) => table.show([], sentence(messageOf(error))));
+  // The history may be slow or unavailable. The rest of the view does not wait for it, and its next refresh tries again.
+  let isLoading = false;
+  const refresh = () => {
+    if (isLoading) return;
+    isLoading = true;
+    read().then((trades) => table.show(trades), (error) => error instanceof Refused && table.show([], sentence(error.message))).finally(() => {
+      isLoading = false;
+    });
+  };
   return { node: panel(account === undefined ? "Latest trades" : "Latest fills", [], table.node), refresh };
 }
 

@@ -1,9 +1,11 @@
 // The dialog in which the operator fills in a command and sends it. It stays open until the command was executed.
 
-import { outcomeOf } from "./venue.js";
+import { outcomeOf, withLabels } from "./venue.js";
 import { element } from "../basics/dom.js";
+import { sentence } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
 import { doubtOfPoint, readNumber } from "../basics/typed_numbers.js";
+import { ACCOUNT } from "../frame/accounts.js";
 
 /** Something in a form that cannot become a command. Its message says what to write. */
 export class WrongInput extends Error {}
@@ -62,7 +64,7 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
   };
   /** @param {Preview | null} shown Null while the values have none. */
   const showPreview = (shown) => {
-    if (shown !== null) tell(shown.isPossible ? "wait" : "bad", shown.isPossible ? "Not sent yet" : "Not possible", shown.text);
+    if (shown !== null) tell(shown.isPossible ? "wait" : "bad", shown.isPossible ? "Not sent yet" : "Not possible", withLabels(shown.text, fields));
     else if (preview !== null && !wasInDoubt) tell("wait", "", "");
     tables.replaceChildren(...(shown?.tables ?? []));
     needsPreview = preview !== null && !shown?.isPossible;
@@ -86,7 +88,7 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
     showWarning(null);
     tell("wait", "Sending …", "");
     const reports = await venue.submit(list);
-    const { isDone, isInDoubt, kind, title: heading, text: words } = outcomeOf(list, reports, done(values, reports));
+    const { isDone, isInDoubt, kind, title: heading, text: words } = outcomeOf(list, reports, done(values, reports), fields);
     if (isDone || !dialog.open) toast(kind, heading, words, { stays: kind !== "good" });
     if (isDone) {
       accepted = values;
@@ -116,7 +118,7 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
       await submit();
     } catch (error) {
       if (!(error instanceof WrongInput)) throw error;
-      tell("bad", "Not sent", error.message);
+      tell("bad", "Not sent", withLabels(error.message, fields));
     } finally {
       isSending = false;
       offer();
@@ -205,6 +207,16 @@ export function plainNumber(text, decimals = Number.POSITIVE_INFINITY) {
 export async function amountField(venue, name, label) {
   const decimals = Object.fromEntries((await venue.read("/v1/assets")).map((each) => [each.asset, each.decimals]));
   return { name, label, isDecimal: true, decimals, inputmode: "decimal", required: true };
+}
+
+/**
+ * A form's `warning` about an account that the exchange has not seen. Null if it has, or if the form names none.
+ * @param {Venue} venue @param {unknown} account
+ */
+export async function doubtOfAccount(venue, account) {
+  if (typeof account !== "string" || !ACCOUNT.test(account)) return null; // The node refuses such a name.
+  const found = await venue.readSome(`/v1/accounts/${account}`, { ended: 0 }).catch(() => ({ warning: `the page could not check whether ${account} exists` }));
+  return found.warning === undefined ? null : sentence(found.warning);
 }
 
 /**

@@ -1,47 +1,49 @@
-// The open holds, which the operator can release.
+// The open holds of the venue, which the operator can search and release.
 
 import { ask } from "./forms.js";
-import { amounts, MOST_ROWS, panel, Table } from "./parts.js";
+import { panel } from "./parts.js";
 import { element } from "../basics/dom.js";
-import { grouped, showMoment } from "../basics/format.js";
+import { grouped } from "../basics/format.js";
+import { HOLD_COLUMNS, keyOfHold, stillHeld } from "../statement/held.js";
+import { PagedTable } from "../statement/paged_table.js";
+import { shorter } from "../trading/funds.js";
 
-/**
- * The holds of the venue, or those of one account.
- * @param {Venue} venue @param {string} [account]
- */
-export function holdsPanel(venue, account) {
-  /** @type {Table<V1.Hold>} */
-  const table = new Table({
-    columns: [
-      { title: "Account", cell: (hold) => element("b", {}, hold.account) },
-      { title: "Reference", cell: ({ reference }) => reference },
-      amounts("Amount", "amount"),
-      { title: "Asset", cell: ({ asset }) => asset },
-      { title: "For", cell: ({ to_account: payee }) => payee ?? "a withdrawal" },
-      { title: "Since", cell: ({ created_at: time }) => showMoment(time) },
-      { title: "Expires", cell: ({ expire_time: time }) => (time === undefined ? "never" : showMoment(time)) },
-    ],
-    key: (hold) => `hold ${hold.account} ${hold.reference}`,
-    actions: (hold) => ({ Release: () => release(venue, hold) }),
+/** A search looks at all holds, so it is repeated less often than the view. */
+const SEARCH_INTERVAL_MS = 10_000;
+
+/** @param {Venue} venue */
+export function holdsPanel(venue) {
+  const { reference, amount, payee, since, expiry } = HOLD_COLUMNS;
+  /** @type {PagedTable<V1.Hold>} */
+  const table = new PagedTable(venue.api, {
+    columns: [{ title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, element("b", {}, account)) }, reference, amount, payee, since, expiry],
+    key: keyOfHold,
+    actions: (hold) => ({ Release: () => release(venue, hold).then(reload) }),
     empty: "No open holds.",
-  });
-  const more = element("p", { class: "note", hidden: true }, `These are the first ${MOST_ROWS}. An account's page lists its own, and the command raftbook holds lists all.`);
-  const refresh = async () => {
-    const holds = await venue.read(`/v1/holds?limit=${MOST_ROWS + 1}${account === undefined ? "" : `&account=${encodeURIComponent(account)}`}`);
-    table.show(holds.slice(0, MOST_ROWS));
-    more.hidden = holds.length <= MOST_ROWS;
+  }, ["Back", "More"]);
+  const search = element("input", { type: "search", placeholder: "Account or reference", "aria-label": "Find holds by their whole account, payee or reference", maxlength: 255 });
+  const refresh = () => {
+    // No name or reference has other characters, and the node would refuse them.
+    const text = search.value.trim().replace(/[^!-~]/g, "?");
+    table.load(`/v1/holds?${text === "" ? "" : `search=${encodeURIComponent(text)}`}`, { keepMs: text === "" ? 0 : SEARCH_INTERVAL_MS });
   };
-  return { node: panel("Open holds", [], table.node, more), refresh };
+  function reload() {
+    table.expire();
+    refresh();
+  }
+  search.addEventListener("input", refresh);
+  return { node: panel("Open holds", [search], table.node), refresh };
 }
 
 /** @param {Venue} venue @param {V1.Hold} hold */
-function release(venue, { account, reference, amount, asset }) {
+export function release(venue, hold) {
+  const { account, reference, asset } = hold;
   return ask(venue, {
-    title: `Release ${grouped(amount)} ${asset} of ${account}?`,
+    title: `Release ${shorter(grouped(stillHeld(hold)))} ${asset} of ${account}?`,
     text: `The money is free again, and nobody can capture ${reference} any more. If a provider may still pay it out, wait for its answer.`,
     isDangerous: true,
     yes: "Release",
     commands: () => [{ op: "release", account, reference }],
-    done: () => `${reference} was released`,
+    done: (_, [{ hold: ended }]) => `${reference} ${ended?.status === "expired" ? "has expired" : "was released"}`,
   });
 }

@@ -1,6 +1,6 @@
 // What the operator does to an instrument. A `listing` is an instrument as GET /v1/instruments has it.
 
-import { ask, assetOptions, WrongInput } from "./forms.js";
+import { ask, assetOptions, doubtOfAccount, WrongInput } from "./forms.js";
 import { counted } from "./parts.js";
 import { grouped } from "../basics/format.js";
 import { STATUS_WORDS } from "../basics/reasons.js";
@@ -109,7 +109,8 @@ export function changeFees(venue, listing) {
     fields: [...FEES.map((field) => ({ ...field, value: listing[field.name] })), { name: "account", label: "Only for the account", placeholder: "all accounts", isWide: true }],
     yes: "Save",
     commands: (values) => [{ op: "set_fees", symbol, ...values }],
-    done: () => `The fees of ${symbol} were changed`,
+    warning: ([{ account }]) => doubtOfAccount(venue, account),
+    done: ({ account }) => `The fees of ${account === undefined ? "" : `${account} in `}${symbol} were changed`,
   });
 }
 

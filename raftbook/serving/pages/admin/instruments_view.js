@@ -2,7 +2,8 @@
 
 import { addQuestion, editQuestion } from "./adjustments.js";
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
-import { button, counted, listingPill, ENDED_SHOWN, MOST_ROWS, named, numbers, panel, searchField, Table } from "./parts.js";
+import { counted, listingPill, ENDED_SHOWN, named, numbers, panel, searchField } from "./parts.js";
+import { button, MOST_ROWS, Table } from "../basics/table.js";
 import { editSchedule } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";

@@ -3,7 +3,8 @@
 import { adjustmentsPanel, tradesPanel } from "./adjustments.js";
 import { ask } from "./forms.js";
 import { holdsPanel } from "./holds.js";
-import { amounts, button, panel, Table } from "./parts.js";
+import { amounts, panel } from "./parts.js";
+import { button, Table } from "../basics/table.js";
 import { saveCsv } from "../basics/csv.js";
 import { element } from "../basics/dom.js";
 import { grouped, showUnits, unitsOf } from "../basics/format.js";

@@ -1,6 +1,7 @@
 // The schedule of one instrument, and its steps in the next seven days.
 
-import { button, chooser, facts, panel, statusPill, Table } from "./parts.js";
+import { chooser, facts, panel, statusPill } from "./parts.js";
+import { button, Table } from "../basics/table.js";
 import { DAYS, editSchedule, phaseText } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";

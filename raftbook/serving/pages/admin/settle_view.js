@@ -3,7 +3,8 @@
 import { chooseWinner, correctResult } from "./adjustments.js";
 import { ask, plainNumber, WrongInput } from "./forms.js";
 import { crossingOf, halt } from "./instrument_actions.js";
-import { button, chooser, counted, ENDED_SHOWN, facts, MOST_ROWS, panel, POSITION_COLUMNS, Table } from "./parts.js";
+import { chooser, counted, ENDED_SHOWN, facts, panel, POSITION_COLUMNS } from "./parts.js";
+import { button, MOST_ROWS, Table } from "../basics/table.js";
 import { known } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";

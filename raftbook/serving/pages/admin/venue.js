@@ -2,7 +2,7 @@
 
 import { clusterClock } from "../basics/cluster_clock.js";
 import { toJson } from "../basics/format.js";
-import { inWords, sentence } from "../basics/reasons.js";
+import { inWords, renamed, sentence } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
 import { Refused } from "../connection/api.js";
 import { Delivery, LIFETIME_MS, TRY_AGAIN_CODES } from "../connection/delivery.js";
@@ -90,8 +90,8 @@ export class Venue {
     // This finds a node that answers, and tells its time and the name to sign for.
     const answer = await this.api.get("/v1/cluster").catch((/** @type {unknown} */ error) => ({ error }));
     if ("error" in answer) {
-      const detail = answer.error instanceof Refused ? answer.error.message : "No node answers, so nothing was sent.";
-      return commands.map(() => ({ status: "rejected", detail }));
+      const [reason, detail] = answer.error instanceof Refused ? [answer.error.code, answer.error.message] : [undefined, "No node answers, so nothing was sent."];
+      return commands.map(() => ({ status: "rejected", reason, detail }));
     }
     try {
       const body = toJson(commands.map((command) => new Delivery(command, clusterClock.now()).command));
@@ -112,23 +112,38 @@ function isNotTaken(error) {
 }
 
 /**
+ * Puts a form's labels in place of the API's names for its fields. A name that is a plain word stays, unless it heads the text.
+ * @param {string} text @param {Field[]} fields
+ */
+export function withLabels(text, fields) {
+  const [, head = "", rest = text] = /^(\w+)(:.*| must .*)$/s.exec(text) ?? [];
+  const names = Object.fromEntries(fields.filter(({ name }) => name.includes("_")).map(({ name, label }) => [name, `“${label}”`]));
+  return (fields.find(({ name }) => name === head.toLowerCase())?.label ?? head.replaceAll("_", " ")) + renamed(rest, names);
+}
+
+/**
  * Sums up the reports of `submit` for a notice.
  * @param {Command[]} commands
  * @param {Outcome[]} reports
  * @param {string} done
+ * @param {Field[]} [fields] Those of the form, whose labels replace their names.
  * @returns {{isDone: boolean, isInDoubt: boolean, kind: NoticeKind, title: string, text: string}}
  */
-export function outcomeOf(commands, reports, done) {
+export function outcomeOf(commands, reports, done, fields = []) {
   const failed = reports.flatMap((report, index) => (report.status === "accepted" ? [] : [{ ...report, symbol: commands[index].symbol }]));
   if (failed.length === 0) {
-    const warnings = [...new Set(reports.flatMap(({ warning }) => warning?.split("\n") ?? []))].map((line) => `Warning: ${line}.`);
-    const isRepeat = reports.every(({ events = [] }) => events.some((event) => "duplicate" in event));
+    const warnings = [...new Set(reports.flatMap(({ warning }) => warning?.split("\n") ?? []))].map((line) => `Warning: ${withLabels(line, fields)}.`);
+    const isRepeat = reports.every(({ events = [], hold }) => hold?.status !== "expired" && events.some((event) => "duplicate" in event));
     const text = [...(isRepeat ? ["It was executed before, and counts once."] : []), ...warnings].join(" ");
     return { isDone: true, isInDoubt: false, kind: warnings.length === 0 ? "good" : "wait", title: done, text };
   }
   const isInDoubt = failed.some(({ status }) => status === "unknown");
   /** @param {Outcome} outcome */
-  const why = ({ reason, detail, events }) => (events?.[0]?.event === "adjustment_rejected" && detail ? null : REASONS[reason ?? ""]) ?? (detail ? sentence(detail) : inWords(reason));
+  const why = ({ reason, detail, events, hold }) => {
+    if (reason === "hold_ended" && hold !== undefined) return `The hold ${hold.status === "expired" ? "has expired" : `was ${hold.status}`} meanwhile.`;
+    const own = events?.[0]?.event === "adjustment_rejected" && detail ? null : REASONS[reason ?? ""];
+    return own ?? (detail && reason !== "key_revoked" ? sentence(withLabels(detail, fields)) : inWords(reason));
+  };
   const lines = failed.slice(0, MOST_NAMED).map((each) => (commands.length === 1 ? why(each) : `${each.symbol}: ${why(each)}`));
   if (failed.length > MOST_NAMED) lines.push(`And ${failed.length - MOST_NAMED} more.`);
   const accepted = reports.length - failed.length;

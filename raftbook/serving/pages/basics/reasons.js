@@ -72,7 +72,7 @@ const KEY_PROBLEMS = {
  */
 export function inWords(code, detail) {
   if (detail && OF_SEVERAL_LIMITS.has(code ?? "")) return sentence(detail);
-  return REASONS[code ?? ""] ?? sentence(detail ?? String(code).replaceAll("_", " "));
+  return (code === "key_revoked" ? KEY_PROBLEMS[code] : REASONS[code ?? ""]) ?? sentence(detail ?? String(code).replaceAll("_", " "));
 }
 
 /**
@@ -81,6 +81,14 @@ export function inWords(code, detail) {
  */
 export function keyProblem(code, key) {
   return key === null ? "This exchange requires an API key." : (KEY_PROBLEMS[code ?? ""] ?? "The exchange did not accept this key.");
+}
+
+/**
+ * Replaces the API's names in a node's text with the page's own, such as taker_fee with "taker fee".
+ * @param {string} text @param {Record<string, string>} names
+ */
+export function renamed(text, names) {
+  return text.replace(/[\w-]+/g, (word) => (Object.hasOwn(names, word) ? names[word] : word));
 }
 
 /** @param {string} text */

@@ -26,3 +26,8 @@ export function toast(kind, title, text = "", { stays = false } = {}) {
   stack.append(shown);
   return shown;
 }
+
+/** Removes the notices that do not wait to be dismissed. */
+export function clearToasts() {
+  for (const shown of byId("toasts").querySelectorAll("[data-stays=false]")) shown.remove();
+}

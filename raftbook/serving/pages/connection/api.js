@@ -7,6 +7,10 @@ import { UNWATCHED_MS, backoffMs } from "./backoff.js";
 import { SIGNING_RETRIES } from "./signing.js";
 
 const TIMEOUT_MS = 3_000;
+/** A read of the history may be slow on a healthy node. Each one that runs out of time doubles the next one's, up to this. */
+const LONGEST_TIMEOUT_MS = 24_000;
+const OF_HISTORY = /^\/v1\/(fills|ledger|settlements|trades|candles|orders\?status=closed)/;
+const RETRY_MS = 1_000;
 const POST_TIMEOUT_MS = 60_000;
 const CHANGE_CHECK_MS = 200;
 const SHORTEST_PAUSE_MS = 100;
@@ -21,6 +25,25 @@ export class Refused extends Error {
     this.status = status;
     this.code = problem.code ?? "unknown";
   }
+}
+
+/** No answer has come. With `isLate`, the time ran out. Otherwise the connection failed, which costs a node nothing. */
+class NoAnswer extends Error {
+  /** @param {boolean} isLate */
+  constructor(isLate) {
+    super(isLate ? "the exchange did not answer in time" : "the exchange cannot be reached");
+    this.isLate = isLate;
+  }
+}
+
+/** Replaces the browser's own errors, such as "Failed to fetch". @param {unknown} error @returns {never} */
+function unanswered(error) {
+  throw new NoAnswer(!(error instanceof TypeError));
+}
+
+/** Whether the same read would be refused again. @param {unknown} error @returns {error is Refused} */
+export function isFinal(error) {
+  return error instanceof Refused && error.status < 500 && error.status !== 429;
 }
 
 export class Api {
@@ -39,6 +62,8 @@ export class Api {
   #wakers = new Set();
   /** The refusal of each path that needs a key. Without one, it is not asked again. @type {Map<string, Refused>} */
   #locked = new Map();
+  /** The longer timeouts of slow paths of the history. @type {Map<string, number>} */
+  #timeoutsMs = new Map();
   #nodes;
   #credentials;
 
@@ -59,23 +84,43 @@ export class Api {
     if (this.#credentials.key === null && this.#locked.has(path)) throw this.#locked.get(path);
     let failure = null;
     let isTrouble = false;
+    const began = performance.now();
     for (const node of [current, ...all.filter((other) => other !== current)]) {
       try {
         const answer = await this.getFrom(node, target);
         this.#failures = 0;
+        if (performance.now() - began < TIMEOUT_MS) this.#timeoutsMs.delete(path);
         this.#wake();
         return answer;
       } catch (error) {
         failure = error;
         if (error instanceof Refused && error.status === 401 && error.key === null) this.#locked.set(path, error);
-        // A refused connection is a TypeError. It costs a node nothing.
-        isTrouble ||= error instanceof Refused ? error.status === 429 || error.status >= 500 : !(error instanceof TypeError);
+        isTrouble ||= error instanceof NoAnswer ? error.isLate : !isFinal(error);
         // 503: the node is starting or shutting down. Another one may answer.
         if (error instanceof Refused && error.status !== 503) break;
       }
     }
     this.#failures = isTrouble ? this.#failures + 1 : 0;
+    if (isTrouble && OF_HISTORY.test(target)) this.#timeoutsMs.set(path, Math.min(LONGEST_TIMEOUT_MS, 2 * (this.#timeoutsMs.get(path) ?? TIMEOUT_MS)));
     throw failure;
+  }
+
+  /**
+   * As `get`, but it asks until it has the answer. Returns null once the answer is not wanted any more. Raises only a final refusal.
+   * @template {string} Target
+   * @param {Target} target @param {() => boolean} isWanted @returns {Promise<Answer<Target> | null>}
+   */
+  async getInTheEnd(target, isWanted) {
+    while (isWanted()) {
+      try {
+        const answer = await this.get(target);
+        return isWanted() ? answer : null;
+      } catch (error) {
+        if (isFinal(error) && isWanted()) throw error;
+      }
+      await this.pause(RETRY_MS);
+    }
+    return null;
   }
 
   /**
@@ -206,7 +251,7 @@ export class Api {
     const headers = { ...(await this.#credentials.headers(node.incarnation, "POST", target, body)), "Content-Type": "application/json" };
     const response = await this.#fetch(node, target, { method: "POST", headers, body, signal: AbortSignal.timeout(POST_TIMEOUT_MS) });
     if (!response.ok) throw new Refused(response.status, await problemOf(response), key);
-    return response.json();
+    return response.json().catch(unanswered);
   }
 
   /**
@@ -215,18 +260,19 @@ export class Api {
    */
   async #request(node, target) {
     const { key } = this.#credentials;
-    const response = await this.#fetch(node, target, { headers: await this.#credentials.headers(node.incarnation, "GET", target) });
+    const headers = await this.#credentials.headers(node.incarnation, "GET", target);
+    const response = await this.#fetch(node, target, { headers, signal: AbortSignal.timeout(this.#timeoutsMs.get(target.split("?")[0]) ?? TIMEOUT_MS) });
     if (!response.ok) throw new Refused(response.status, await problemOf(response), key);
     const logIndex = Number(response.headers.get("Raftbook-Log-Index"));
     this.newestIndex = Math.max(this.newestIndex, logIndex);
     const completeFrom = Number(response.headers.get("Raftbook-Complete-From") ?? Infinity);
     const isNote = response.headers.get("Content-Type")?.startsWith("text/plain");
-    return { document: await (isNote ? response.text() : response.json()), node, logIndex, completeFrom, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
+    return { document: await (isNote ? response.text() : response.json()).catch(unanswered), node, logIndex, completeFrom, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
   }
 
   /** @param {ClusterNode} node @param {string} target @param {RequestInit} request */
   async #fetch(node, target, request) {
-    const response = await fetch(node.url + target, { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store", ...request });
+    const response = await fetch(node.url + target, { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store", ...request }).catch(unanswered);
     // A proxy's error page is no refusal: the node may have executed the request.
     if (response.status >= 500 && !/urn:raftbook:|"no_node"|"too_many_connections"/.test(await response.clone().text())) {
       throw new Error(`a proxy answered ${response.status}`);

@@ -92,11 +92,15 @@ export class Delivery {
     return TRY_AGAIN_CODES.has(error.code) ? "again" : "end";
   }
 
-  /** Why there is no report: `outcome_unknown` unless it is certain that no node took a copy. */
-  failure() {
+  /**
+   * Why there is no report: `outcome_unknown` unless it is certain that no node took a copy.
+   * @param {string | null} [ofKey] Why the node has refused the page's key, if it has.
+   */
+  failure(ofKey = null) {
     if (this.#isInDoubt || this.isUnderWay) {
       return new NotTaken("outcome_unknown", "No node could say whether it was executed.");
     }
+    if (ofKey !== null) return new NotTaken("key_refused", ofKey);
     if (this.#refusal !== null) {
       const { code, detail, title, field } = this.#refusal;
       return new NotTaken(code, detail ?? title, field);

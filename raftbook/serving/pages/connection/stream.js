@@ -10,6 +10,7 @@ import { toJson } from "../basics/format.js";
 import { nameOf, streamUrl } from "./nodes.js";
 import { SIGNING_RETRIES } from "./signing.js";
 import { Observable } from "../basics/observable.js";
+import { keyProblem } from "../basics/reasons.js";
 
 /** @typedef {{report: V1.Report, node: ClusterNode, elapsedMs: number, sent: number}} Delivered */
 /** @typedef {{id: number, delivery: Delivery, resolve(answer: Delivered): void, reject(error: Error): void, startedAt: number}} Pending */
@@ -160,8 +161,14 @@ export class Stream {
       const delivery = new Delivery(command, clusterClock.now());
       const request = { id: this.#nextRequestId++, delivery, resolve, reject, startedAt: performance.now() };
       this.#requests.set(request.id, request);
-      this.#transmit(request);
+      if (this.#isLocked) this.#giveUp(request);
+      else this.#transmit(request);
     });
+  }
+
+  /** Whether the key was refused, and no other is being tried. */
+  get #isLocked() {
+    return this.state.value.phase === "locked" && this.#socket === null;
   }
 
   get underWay() {
@@ -478,7 +485,7 @@ export class Stream {
   /** @param {Pending} request */
   #giveUp(request) {
     this.#requests.delete(request.id);
-    request.reject(request.delivery.failure());
+    request.reject(request.delivery.failure(this.#isLocked ? keyProblem(this.state.value.reason, this.#credentials.key) : null));
   }
 
   /** Gives up commands that are too old to send. Those at a node get more time, since it may still answer. */

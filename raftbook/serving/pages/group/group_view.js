@@ -3,7 +3,8 @@
 import { card } from "./cards.js";
 import { keysOf } from "./keys.js";
 import { readRoster } from "./roster.js";
-import { button, counted, panel, Table } from "../admin/parts.js";
+import { counted, panel } from "../admin/parts.js";
+import { button, Table } from "../basics/table.js";
 import { messageOf } from "../basics/checks.js";
 import { element, setText } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";

@@ -56,10 +56,11 @@ export class Instrument {
 
   /**
    * The price at which a stop that buys holds its money (rule 27 of the matching semantics).
-   * @param {bigint} stopPrice
+   * @param {bigint} stopPrice @param {bigint} [trailing] In hundredths of a percent.
    */
-  mostPaidAfter(stopPrice) {
-    return stopPrice + (stopPrice * this.#protection) / 10_000n;
+  mostPaidAfter(stopPrice, trailing = 0n) {
+    const most = stopPrice + (stopPrice * (this.#protection + trailing)) / 10_000n;
+    return most - (most % this.tick);
   }
 
   /**

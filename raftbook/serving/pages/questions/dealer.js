@@ -2,6 +2,7 @@
 
 import { known } from "../basics/checks.js";
 import { unitsOf } from "../basics/format.js";
+import { Refused } from "../connection/api.js";
 import { NotTaken } from "../connection/delivery.js";
 import { Lookup } from "../connection/lookup.js";
 import { offerOf, safeSteps, sum } from "./odds.js";
@@ -19,6 +20,9 @@ const PAUSE_MS = 100;
 
 /** @param {number} ms */
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+/** Why a read before an order has failed. @param {unknown} error @returns {{reason: string, detail?: string}} */
+const failureOf = (error) => (error instanceof Refused ? { reason: error.code, detail: error.message } : { reason: "not_sent" });
 
 export class Dealer {
   #api;
@@ -39,8 +43,8 @@ export class Dealer {
     /** @type {Done} */
     const done = { quantity: 0n, cost: 0n, payout: 0n, isExact: true, waits: false, metOwn: false };
     // The fees may have changed, or another device may have sold the bet.
-    const now = await Promise.all([this.#api.get(`/v1/positions?account=${encodeURIComponent(wallet.account)}&consistency=linearizable`), wallet.loadTerms()]).catch(() => null);
-    if (now === null) return { ...done, reason: "not_sent" };
+    const now = await Promise.all([this.#api.get(`/v1/positions?account=${encodeURIComponent(wallet.account)}&consistency=linearizable`), wallet.loadTerms()]).catch(failureOf);
+    if ("reason" in now) return { ...done, ...now };
     const held = unitsOf(now[0].document.find(({ symbol }) => symbol === instrument.symbol)?.quantity ?? "0", instrument.quantityDecimals);
     const against = side === "buy" ? -held : held;
     if (kind === "sale" ? against < offer.quantity : against > 0n) return { ...done, reason: "bet_changed" };
@@ -66,7 +70,8 @@ export class Dealer {
       }
       await pause(PAUSE_MS);
       // Each try reads the fees again, since they are part of the stake.
-      if (plan() !== null && (await wallet.loadTerms().catch(() => null)) === null) return { ...done, reason: "not_sent" };
+      const failure = plan() === null ? undefined : await wallet.loadTerms().catch(failureOf);
+      if (failure) return { ...done, ...failure };
       if (left.aborted) return { ...done, reason: "left" };
     }
     return done;

@@ -1,8 +1,10 @@
-// The page for people who are no traders: /questions lists, /questions#NAME shows one question, and /questions#/mine one's bets.
+// The page for people who are no traders: /questions lists, /questions#NAME shows one question, /questions#/mine one's bets,
+// and /questions#/statement one's money.
 
 import { allOf, byId, everyFrame, patch, setText } from "../basics/dom.js";
 import { inWords, keyProblem } from "../basics/reasons.js";
 import { Api, Refused } from "../connection/api.js";
+import { NotTaken } from "../connection/delivery.js";
 import { NodeList } from "../connection/nodes.js";
 import { Credentials } from "../connection/signing.js";
 import { Stream } from "../connection/stream.js";
@@ -10,14 +12,16 @@ import { ACCOUNT, recentAccounts, rememberAccount } from "../frame/accounts.js";
 import { startKeyDialog } from "../frame/key_dialog.js";
 import { takeLink } from "../frame/link.js";
 import { startTheme } from "../frame/theme.js";
+import { Statement } from "../statement/statement.js";
 import { Board } from "./board.js";
 import { Dealer } from "./dealer.js";
 import { Sheet, Shown } from "./sheet.js";
 import { Trend } from "./trend.js";
-import { fundsOf, listView, mineView, notice, rulesView, topicView } from "./views.js";
+import { fundsOf, labelOf, listView, mineView, notice, rulesView, topicView } from "./views.js";
 import { RESULTS_AT_ONCE, Wallet } from "./wallet.js";
 
 const MINE = "/mine";
+const STATEMENT = "/statement";
 /** The list is loaded this often while somebody uses the page. After IDLE_MS without that, it is loaded once in that time. */
 const INTERVAL_MS = 5_000;
 const IDLE_MS = 60_000;
@@ -35,6 +39,8 @@ const render = everyFrame(draw);
 const board = new Board(api, stream, changed);
 const sheet = new Sheet(board, new Dealer(api, stream), () => wallet);
 const trend = new Trend(api);
+const statement = new Statement(api, { nameOf: (symbol) => (board.topic(symbol) === null ? symbol : `“${labelOf(board, symbol).filter(Boolean).join(" ")}”`) });
+byId("statement").append(statement.node);
 
 /** @type {Wallet} */
 let wallet;
@@ -56,6 +62,7 @@ function useAccount(name) {
   for (const feed of wallet?.feeds ?? []) stream.unsubscribe(feed);
   wallet = new Wallet(account, api, stream, board, changed);
   rememberAccount(account);
+  statement.clear(account);
   byId("who").elements.account.value = account;
   changed(true);
 }
@@ -75,7 +82,8 @@ async function load() {
     if (own !== loaded.wallet) nodes.learn((await api.get("/v1/cluster")).document.nodes);
     const isNew = (await board.refresh(isInUse())) || own !== loaded.wallet || problem !== "";
     render();
-    if (name !== "" && name !== MINE && (isNew || name !== loaded.name)) await board.load(name);
+    if (name === STATEMENT) statement.refresh(own.account);
+    else if (name !== "" && name !== MINE && (isNew || name !== loaded.name)) await board.load(name);
     if (own.problem === null) await Promise.all([isNew && own.loadTerms(), (isNew || isWhole) && own.loadPast(name === MINE)]);
     [loaded, problem] = [{ name, wallet: own }, ""];
   } catch (error) {
@@ -101,15 +109,18 @@ function draw() {
   }));
   const { phase, staleSince, reason } = stream.state.value;
   let view = [notice(phase === "locked" ? KEY.advice : loaded.name === name ? "There is no such question." : "Loading …")];
-  if (topic !== null) view = topicView(topic, board, wallet);
+  if (name === STATEMENT) view = [];
+  else if (topic !== null) view = topicView(topic, board, wallet);
   else if (board.isLoaded && name === MINE) view = mineView(board, wallet);
   else if (board.isLoaded && name === "") view = listView(board, byId("search").value.trim());
   patch(byId("shown"), view);
   patch(byId("rules"), topic === null ? [] : rulesView(topic));
   byId("background").hidden = topic === null;
+  byId("statement").hidden = name !== STATEMENT;
+  setText(byId("statement-title"), `Statement of ${wallet.account}`);
   byId("search").hidden = name !== "";
   byId("who").hidden = name !== MINE || isAccountFixed;
-  document.title = `${topic?.title ?? (name === MINE ? "My bets" : "Questions")} · raftbook`;
+  document.title = `${topic?.title ?? (name === MINE ? "My bets" : name === STATEMENT ? "Statement" : "Questions")} · raftbook`;
   for (const link of allOf("nav a")) link.ariaCurrent = link.getAttribute("href") === `#${name || "/"}` ? "page" : null;
   setText(byId("funds"), fundsOf(wallet));
   setText(byId("trouble"), phase === "locked" ? keyProblem(reason, credentials.key) : phase === "moving" || staleSince !== null ? "Connecting again. What you see may be out of date." : problem);
@@ -123,8 +134,10 @@ function draw() {
 
 /** @param {V1.Order} order @returns {Promise<Parameters<Tell>>} */
 async function cancel({ account, order_id }) {
-  const report = (await stream.submit({ op: "cancel", account, order_id }).catch(() => null))?.report;
-  if (report === undefined) return ["wait", "No confirmation", "If the order is still listed when the page is connected, cancel it again."];
+  const answer = await stream.submit({ op: "cancel", account, order_id }).catch((/** @type {NotTaken} */ error) => error);
+  if (answer instanceof NotTaken && answer.code !== "outcome_unknown") return ["bad", "Not canceled", inWords(answer.code, answer.message)];
+  if (answer instanceof Error) return ["wait", "No confirmation", "If the order is still listed when the page is connected, cancel it again."];
+  const { report } = answer;
   if (report.order?.status === "canceled") return ["good", "Order canceled", /[1-9]/.test(report.order.filled_quantity) ? "Somebody had taken a part of it. That part stays a bet." : "Its money is free again."];
   return ["bad", "Not canceled", report.order?.status === "filled" ? "Somebody has taken it, so it is a bet now." : inWords(report.reason, report.detail)];
 }
@@ -134,7 +147,7 @@ byId("shown").addEventListener("click", ({ target }) => {
   const order = wallet.own.orders.get(Number(data.cancel));
   const contract = board.contracts.get(data.bet ?? order?.symbol ?? "");
   if (contract && order) sheet.run(contract, () => cancel(order));
-  else if (contract && data.side) sheet.open(contract, data.side);
+  else if (contract && data.side) sheet.open(contract, data.side, "part" in data);
   else if (data.sell) sheet.carryOut(sales.get(data.sell)?.seen);
   else if ("more" in data) wallet.resultsWanted += RESULTS_AT_ONCE;
   changed("more" in data);

@@ -16,8 +16,11 @@ export const sizeOf = (units) => (units < 0n ? -units : units);
 /** @param {bigint[]} all */
 export const sum = (all) => all.reduce((total, each) => total + each, 0n);
 
+/** What a sale brings. @param {{payout: bigint, cost: bigint}} offer */
+export const proceedsOf = ({ payout, cost }) => payout - cost;
+
 /** The largest number up to `most` that fits, or 0. @param {bigint} most @param {(number: bigint) => boolean} fits */
-function largest(most, fits) {
+export function largest(most, fits) {
   let [found, tooLarge] = [0n, most + 1n];
   while (found + 1n < tooLarge) {
     const middle = (found + tooLarge) / 2n;

@@ -6,7 +6,7 @@ import { inWords } from "../basics/reasons.js";
 import { ignoreRepeats } from "../basics/repeats.js";
 import { doubtOfPoint, fits, readNumber } from "../basics/typed_numbers.js";
 import { showAmount } from "../trading/funds.js";
-import { farPrice, leastPayoutOf, offerOf } from "./odds.js";
+import { farPrice, leastPayoutOf, offerOf, proceedsOf, sizeOf } from "./odds.js";
 import { chance, labelOf, money, stateOf } from "./views.js";
 
 /** @import { Board, Contract } from "./board.js" */
@@ -23,9 +23,9 @@ const REASONS = {
   left: "You closed the ticket, so the page stopped trying.",
   not_sent: "The exchange could not be reached. Try again in a moment.",
   instrument_halted: "Betting is paused.",
-  instrument_closed: "Betting is paused.",
+  instrument_closed: "Betting is closed for now.",
   instrument_ended: "Betting has closed.",
-  insufficient_funds: "You do not have enough money. Waiting orders hold some of it.",
+  insufficient_funds: "You do not have enough money. Waiting orders and holds may have set some aside.",
   position_limit: "You have reached the most that one person may bet here. Waiting orders count too.",
 };
 
@@ -54,6 +54,7 @@ export class Sheet {
   /** Its book must be followed. @type {Contract | null} */
   contract = null;
   #isBusy = false;
+  #sellsPart = false;
   #toldAt = Number.NEGATIVE_INFINITY;
   #shown = new Shown();
   #dialog = byId("sheet");
@@ -93,9 +94,13 @@ export class Sheet {
     addEventListener("beforeunload", (event) => this.#isBusy && event.preventDefault());
   }
 
-  /** While a bet is under way, this shows that one instead. @param {Contract} contract @param {string} side */
-  open(contract, side) {
+  /**
+   * While a bet is under way, this shows that one instead. With `sellsPart`, an empty amount sells nothing.
+   * @param {Contract} contract @param {string} side
+   */
+  open(contract, side, sellsPart = false) {
     if (!this.#isBusy) {
+      this.#sellsPart = sellsPart;
       this.#name(contract);
       this.#form.reset();
       this.#form.elements.side.value = side;
@@ -133,14 +138,16 @@ export class Sheet {
     const word = side === "buy" ? "Yes" : "No";
     const { deal, note, warning = "", waits = false } = this.#propose(this.contract, side, this.#wallet());
     this.#shown = deal === undefined ? new Shown() : this.#shown.add(deal);
-    let [summary, action] = ["", waits ? "Leave an order" : `Bet on ${word}`];
+    let [summary, action] = ["", this.#sellsPart ? "Sell a part" : waits ? "Leave an order" : `Bet on ${word}`];
     if (deal !== undefined) {
       const { offer, terms: { costs: { quote } } } = deal;
       const held = this.#wallet().held(this.contract.instrument);
-      if (deal.kind === "sale") action = `Sell ${offer.quantity === held || offer.quantity === -held ? "it" : "a part"} for ${showAmount(offer.payout - offer.cost, quote)}`;
+      if (deal.kind === "sale") action = `Sell ${offer.quantity === sizeOf(held) ? "it" : "a part"} for ${showAmount(proceedsOf(offer), quote)}`;
+      if (deal.kind === "sale") summary = `Sell ${offer.quantity === sizeOf(held) ? "all" : chance((offer.quantity * 100n) / sizeOf(held))} of your bet on ${held > 0n ? "Yes" : "No"}`;
       else summary = `Stake ${money(offer.cost, quote)}, get ${money(offer.payout, quote)} if ${word}`;
     }
     this.#form.dataset.side = side;
+    byId("bet-sides").hidden = this.#sellsPart;
     byId("bet-waits").hidden = !waits;
     byId("bet-send").disabled = deal === undefined;
     for (const [name, text] of Object.entries({ summary, note, warning, word, send: action, asset: this.contract.instrument.quoteAsset ?? "" })) setText(byId(`bet-${name}`), text);
@@ -152,22 +159,24 @@ export class Sheet {
     const terms = wallet.terms(contract, side);
     if (terms === null || contract.levels === null) return { note: wallet.problem ?? "Loading …" };
     const { instrument, costs: { quote } } = terms;
+    const { amount, mistake } = this.#amount(quote);
     if (wallet.held(instrument) * (side === "buy" ? 1n : -1n) < 0n) {
-      const sale = wallet.sale(contract);
       const note = `You have a bet on ${side === "buy" ? "No" : "Yes"}. Sell it before you change sides.`;
-      return sale?.offer.quantity ? { deal: sale, note } : { note: `${note} Nobody buys it right now.` };
+      if (!wallet.sale(contract)?.offer.quantity) return { note: `${note} Nobody buys it right now.` };
+      if (mistake !== undefined) return { note: mistake };
+      if (amount === undefined && this.#sellsPart) return { note: "Enter the amount that you want for a part of your bet." };
+      const sale = wallet.sale(contract, amount);
+      if (!sale?.offer.quantity) return { note: "That is too little for a sale here." };
+      if (this.#sellsPart) return { deal: sale, note: "The amount is rounded down." };
+      return { deal: sale, note: amount === undefined ? `${note} To sell only a part, enter the amount that you want for it.` : note };
     }
+    if (this.#sellsPart) return { note: "You have no bet left to sell." };
     let levels = wallet.ofOthers(terms, contract.levels[side]);
     const all = offerOf(terms, levels, {});
     const waits = all.quantity === 0n;
     const [free, room] = [wallet.balances.free(quote), wallet.room(terms)];
     const have = free < 0n ? `You owe ${showAmount(-free, quote)}, so you cannot bet.` : `You have ${showAmount(free, quote)}.`;
-    const typed = this.#form.elements.amount.value.trim();
-    if (typed === "" || free < 0n) return { waits, note: have };
-    const { number, units, doubt: ofComma } = readNumber(typed);
-    const doubt = ofComma ?? doubtOfPoint(number, quote.decimals);
-    const amount = doubt === null && units.every((unit) => fits(unit, quote.name)) ? parseUnits(number ?? "", quote.decimals) : null;
-    if (amount === null) return { waits, note: doubt === null ? `Enter an amount in ${quote.name}, such as 10.` : `Write ${doubt.join(" or ")}.` };
+    if (amount === undefined || free < 0n) return { waits, note: free < 0n ? have : (mistake ?? have) };
     if (amount > free) return { waits, note: `That is too much. ${have}` };
     if (room !== undefined && room < instrument.lot) return { waits, note: REASONS.position_limit };
     if (waits) {
@@ -185,6 +194,17 @@ export class Sheet {
     const leastPayout = leastPayoutOf(offer, instrument);
     const promise = `If others are faster, you get at least ${money(leastPayout, quote)}, or keep all or part of your stake.`;
     return { note: `${promise} ${note}`, warning: this.#warning(terms, offer), deal: { kind: "bet", contract, terms, offer, leastPayout } };
+  }
+
+  /** The typed amount, or what is wrong with it. An empty field has neither. @param {Asset} quote @returns {{amount?: bigint, mistake?: string}} */
+  #amount({ name, decimals }) {
+    const typed = this.#form.elements.amount.value.trim();
+    if (typed === "") return {};
+    const { number, units, doubt: ofComma } = readNumber(typed);
+    const doubt = ofComma ?? doubtOfPoint(number, decimals);
+    if (doubt !== null) return { mistake: `Write ${doubt.join(" or ")}.` };
+    const amount = units.every((unit) => fits(unit, name)) ? parseUnits(number ?? "", decimals) : null;
+    return amount === null ? { mistake: `Enter an amount in ${name}, such as 10.` } : { amount };
   }
 
   /** @param {Deal["terms"]} terms @param {Deal["offer"]} offer */

@@ -46,12 +46,20 @@ export function labelOf(board, symbol) {
 /** @param {Contract} contract */
 export function stateOf({ status, document }) {
   if (status === "ended") return document.settlement_price === undefined ? "Closed, waiting for the result" : "Decided";
-  if (status !== "trading") return "Betting is paused";
-  const end = document.schedule?.end_time;
-  if (end === undefined) return "No deadline";
-  const minutes = Math.max(1, Math.floor((end / 1e6 - clusterClock.now()) / 60_000));
-  if (minutes > 14 * 1_440) return `Closes ${DAY.format(end / 1e6)}`;
-  return `Closes ${minutes < 120 ? FROM_NOW.format(minutes, "minute") : minutes < 2_880 ? FROM_NOW.format(Math.floor(minutes / 60), "hour") : FROM_NOW.format(Math.floor(minutes / 1_440), "day")}`;
+  const [step, end] = [document.next_step, document.schedule?.end_time];
+  const pause = status === "closed" ? "Closed for now" : "Betting is paused";
+  // No schedule ends a halt, and betting needs more than an auction.
+  if (status !== "trading") return status !== "halted" && step?.status === "trading" ? `${pause}, opens ${when(step.time)}` : status === "closed" && step?.status === "auction" ? `${pause}, opens after an auction ${when(step.time)}` : pause;
+  const closes = end === undefined ? null : `Closes ${when(end)}`;
+  if (step === undefined || step.status === "ended" || step.status === "trading") return closes ?? "No deadline";
+  return `Takes a break ${when(step.time)}${closes === null ? "" : `. ${closes}`}`;
+}
+
+/** Such as: in 3 hours. @param {number} time In nanoseconds. */
+function when(time) {
+  const minutes = Math.max(1, Math.floor((time / 1e6 - clusterClock.now()) / 60_000));
+  if (minutes > 14 * 1_440) return DAY.format(time / 1e6);
+  return minutes < 120 ? FROM_NOW.format(minutes, "minute") : minutes < 2_880 ? FROM_NOW.format(Math.floor(minutes / 60), "hour") : FROM_NOW.format(Math.floor(minutes / 1_440), "day");
 }
 
 /** @param {Topic} topic */
@@ -164,13 +172,14 @@ export function mineView(board, wallet) {
   const { ranking, account, balances } = wallet;
   const standing = ranking?.accounts.find((each) => each.account === account);
   const own = ownSections(board, wallet, null);
+  const held = balances.all.filter((each) => /[1-9]/.test(each.held)).map((each) => `${amount(each.held)} ${each.asset}`).join(", ");
   const corrections = wallet.corrections.map(({ symbol = "", cause, explanation, amount: moved }) =>
     ownCard(board, symbol, null, null, figures([CORRECTIONS[cause] ?? "Bet taken back", signed(amount(moved))]), box("bdi", "meta", explanation)));
   return [
     box(
       "section", "card",
       box("h1", "", "My bets"),
-      figures(["Free to bet", fundsOf(wallet) || "No money"]),
+      figures(["Free to bet", fundsOf(wallet) || (balances.position === null ? "…" : "No money")], ...(held === "" ? [] : [/** @type {[string, Child]} */ (["Set aside", element("a", { href: "#/statement" }, held)])])),
       balances.all.some(({ free }) => free.startsWith("-")) && box("p", "sell-text", "You owe money after a correction. Sales and wins pay it off first."),
       ranking && standing && figures(["Ranking", element("a", { href: `/ranking?in=${encodeURIComponent(ranking.asset)}` }, `Place ${standing.rank} of ${ranking.accounts.length}`)], ["Profit in the ranking", standing.profit === null ? "unknown" : signed(amount(standing.profit))]),
       box("p", "meta", `Account ${account}`),
@@ -224,8 +233,8 @@ function ownSections(board, wallet, within) {
     // A refund also undoes the payout of an answer that was ruled out.
     if (endOf(topic) === "refunded") return [word, figures(["Result", "Refunded"])];
     const { result, isCorrected, payout, profit } = finalPayout(settled);
-    const when = `Decided ${DAY.format(settled.timestamp / 1e6)}${isCorrected ? ", and corrected later" : ""}`;
-    return [word, figures(["Result", resultOf(topic, result)], ["Payout", amount(payout)], ["Profit", signed(amount(profit))]), box("p", "meta", when)];
+    const decided = `Decided ${DAY.format(settled.timestamp / 1e6)}${isCorrected ? ", and corrected later" : ""}`;
+    return [word, figures(["Result", resultOf(topic, result)], ["Payout", amount(payout)], ["Profit", signed(amount(profit))]), box("p", "meta", decided)];
   });
   return [...section("Your open bets", bets), ...section("Your waiting orders", orders), ...section("Your results", [...results, ...sold])];
 }
@@ -240,5 +249,9 @@ function saleOf(contract, wallet) {
   const { quantity, payout, cost } = sale.offer;
   if (quantity === 0n) return box("p", "meta", "Nobody buys this bet right now.");
   const share = (quantity * 100n) / sizeOf(wallet.held(instrument));
-  return element("button", { type: "button", class: "button", "data-sell": instrument.symbol }, `Sell ${share < 100n ? `${chance(share)} of it` : "now"} for ${showAmount(payout - cost, sale.terms.costs.quote)}`);
+  return box(
+    "div", "sales",
+    element("button", { type: "button", class: "button", "data-sell": instrument.symbol }, `Sell ${share < 100n ? `${chance(share)} of it` : "now"} for ${showAmount(payout - cost, sale.terms.costs.quote)}`),
+    quantity > instrument.lot && element("button", { type: "button", class: "button", "data-bet": instrument.symbol, "data-side": sale.terms.side, "data-part": true }, "Sell a part"),
+  );
 }

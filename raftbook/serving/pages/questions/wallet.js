@@ -4,7 +4,7 @@ import { formatUnits, unitsOf } from "../basics/format.js";
 import { inWords } from "../basics/reasons.js";
 import { Balances, Costs, Positions } from "../trading/funds.js";
 import { OwnOrders } from "../trading/own_orders.js";
-import { offerOf, sizeOf, sum } from "./odds.js";
+import { largest, offerOf, proceedsOf, sizeOf, sum } from "./odds.js";
 
 /** @import { Board, Contract } from "./board.js" */
 /** @import { Step, Terms } from "./odds.js" */
@@ -110,11 +110,21 @@ export class Wallet {
     });
   }
 
-  /** The sale of a whole bet, as far as others buy it. Null while that is not known. @param {Contract} contract @returns {import("./dealer.js").Deal | null} */
-  sale(contract) {
-    const held = this.held(contract.instrument);
+  /**
+   * The sale of a bet, as far as others buy it. With `most`, it is of the largest part that brings no more than that.
+   * Null while that is not known.
+   * @param {Contract} contract @param {bigint} [most] @returns {import("./dealer.js").Deal | null}
+   */
+  sale(contract, most) {
+    const { instrument } = contract;
+    const held = this.held(instrument);
     const terms = this.terms(contract, held > 0n ? "sell" : "buy");
     if (terms === null || contract.levels === null) return null;
-    return { kind: "sale", contract, terms, offer: offerOf(terms, this.ofOthers(terms, contract.levels[terms.side]), { quantity: sizeOf(held) }) };
+    const levels = this.ofOthers(terms, contract.levels[terms.side]);
+    /** @param {bigint} lots */
+    const offerFor = (lots) => offerOf(terms, levels, { quantity: lots * instrument.lot });
+    const all = sizeOf(held) / instrument.lot;
+    const lots = most === undefined ? all : largest(all, (each) => proceedsOf(offerFor(each)) <= most);
+    return { kind: "sale", contract, terms, offer: offerFor(lots) };
   }
 }

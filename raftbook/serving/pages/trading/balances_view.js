@@ -1,9 +1,10 @@
-// The table of balances, the account's total value and profit, and its payouts, corrections and dividends. The node works out the values.
+// The table of balances, the account's total value and profit, and its payouts. The node works out the values.
 
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
 import { finalPayout, shorter } from "./funds.js";
-import { grouped, showTime } from "../basics/format.js";
+import { grouped } from "../basics/format.js";
+import { heldParts, readHolds } from "../statement/held.js";
 
 const VALUES_INTERVAL_MS = 2_000;
 /** After a change of the account, the values are loaded sooner. */
@@ -11,15 +12,7 @@ const SHORTEST_INTERVAL_MS = 500;
 /** A value has two decimals, and more while it has fewer digits than this. */
 const VALUE_DIGITS = 6;
 const MOST_NAMED = 3;
-/** The lines of the ledger that are shown, by their cause. @type {Partial<Record<V1.LedgerLine["cause"], (line: V1.LedgerLine) => string>>} */
-const CAUSES = {
-  trade_correction: ({ symbol }) => `Trade in ${symbol} busted`,
-  fee_correction: ({ symbol }) => `Fee in ${symbol} taken back`,
-  settlement_correction: ({ symbol }) => `Result of ${symbol} corrected`,
-  refund: ({ symbol }) => `Refund in ${symbol}`,
-  payment: ({ reference }) => `Payment ${reference}`,
-  dividend: ({ dividend_asset: asset }) => `Dividend on ${asset}`,
-};
+const LABELS = [null, "In orders", "In holds", "Free", "Value"];
 
 export class BalancesView {
   #account = "";
@@ -33,6 +26,10 @@ export class BalancesView {
   #worth = null;
   /** The log index of `#worth`, or null if the last request failed or had no profit, which may come later. @type {number | null} */
   #readAt = null;
+  /** @type {import("../statement/held.js").OwnHolds | null} */
+  #holds = null;
+  /** The feed's balances for which `#holds` were read, as JSON. */
+  #holdsOf = "";
   #isOutdated = false;
   #isLoading = false;
   #api;
@@ -49,6 +46,7 @@ export class BalancesView {
     this.#instruments = instruments;
     this.#assets = assets;
     this.#keepValues();
+    api.every(SHORTEST_INTERVAL_MS, () => this.#loadHolds());
   }
 
   /** @param {string} account @param {Balances} balances @param {Positions} positions */
@@ -56,8 +54,8 @@ export class BalancesView {
     this.#account = account;
     this.#balances = balances;
     this.#positions = positions;
-    this.showLedger([]); // That of another account.
-    this.showPayouts([]);
+    [this.#holds, this.#holdsOf] = [null, ""];
+    this.showPayouts([]); // Those of another account.
     this.render();
   }
 
@@ -74,18 +72,6 @@ export class BalancesView {
     if (rows.length > 0) byId("tab-balances").hidden = false;
   }
 
-  /** @param {V1.LedgerLine[]} lines The latest first. */
-  showLedger(lines) {
-    const rows = lines.flatMap((line) => {
-      const what = CAUSES[line.cause]?.(line);
-      if (what === undefined) return [];
-      const words = element("td", {}, element("span", { class: "soft" }, `${showTime(line.timestamp)} `), `${what}: `, element("bdi", {}, line.explanation ?? line.reference ?? ""));
-      return [element("tr", {}, words, element("td", { class: "number" }, `${shorter(grouped(line.amount))} ${line.asset}`))];
-    });
-    byId("adjustment-rows").replaceChildren(...rows);
-    byId("adjustments").hidden = rows.length === 0;
-  }
-
   /**
    * Values are in the quote asset of the market that the page shows, or else of the first market that has one.
    * @param {Instrument} instrument
@@ -99,6 +85,17 @@ export class BalancesView {
   render() {
     this.#draw();
     this.#loadValues();
+  }
+
+  /** Reads the holds after the balances have changed, while the table is in view and something is held. */
+  async #loadHolds() {
+    const balances = this.#balances;
+    const now = JSON.stringify(balances?.all);
+    if (now === this.#holdsOf || !byId("balances").checkVisibility() || !balances?.all.some(({ held }) => /[1-9]/.test(held))) return;
+    const holds = await readHolds(this.#api, this.#account, balances.position ?? 0).catch(() => null);
+    if (holds === null || balances !== this.#balances) return;
+    [this.#holds, this.#holdsOf] = [holds, now];
+    this.#draw();
   }
 
   async #keepValues() {
@@ -142,8 +139,7 @@ export class BalancesView {
           "tr",
           {},
           element("td", {}, element("b", {}, balance.asset)),
-          ...[balance.balance, balance.held, balance.free].map((amount) => element("td", { class: "number" }, shorter(grouped(amount)))),
-          element("td", { class: "number" }, showValue(worth?.balances[balance.asset])),
+          ...cells(shorter(grouped(balance.balance)), ...heldParts(balance, this.#holds), shorter(grouped(balance.free)), showValue(worth?.balances[balance.asset])),
         ),
       ),
       ...this.#positions.all.map(({ symbol, quantity }) =>
@@ -151,7 +147,7 @@ export class BalancesView {
           "tr",
           {},
           element("td", {}, element("b", {}, symbol)),
-          ...[this.#instruments.get(symbol)?.showPosition(quantity) ?? grouped(quantity), "", "", showValue(worth?.positions[symbol])].map((text) => element("td", { class: "number" }, text)),
+          ...cells(this.#instruments.get(symbol)?.showPosition(quantity) ?? grouped(quantity), "", "", "", showValue(worth?.positions[symbol])),
         ),
       ),
     );
@@ -169,6 +165,11 @@ export class BalancesView {
     setText(byId("value-prices"), note);
     showProfit(worth);
   }
+}
+
+/** A narrow panel shows each label beside its figure. @param {...string} texts */
+function cells(...texts) {
+  return texts.map((text, place) => element("td", { class: "number", "data-label": LABELS[place] }, text));
 }
 
 /** @param {V1.AccountValue | null} worth */

@@ -3,18 +3,19 @@
 import { NotTaken } from "../connection/delivery.js";
 import { Lookup } from "../connection/lookup.js";
 import { known } from "../basics/checks.js";
-import { grouped, toJson } from "../basics/format.js";
+import { parseUnits, toJson } from "../basics/format.js";
 import { nameOf } from "../connection/nodes.js";
-import { isConfirmed } from "../frame/confirmation.js";
+import { choice, isConfirmed } from "../frame/confirmation.js";
 import { LocalBook } from "../market/book.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
-import { priceWarning } from "./order_estimate.js";
-import { asNo, describe } from "./order_entry.js";
+import { priceWarning, stopWarning } from "./order_estimate.js";
+import { describe, inOwnWords, noteOf, noteOfReport, warningOf } from "./order_notes.js";
 import { isOpen, partText } from "./own_orders.js";
 import { inWords } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
+import { venueRules } from "../basics/venue_rules.js";
 
-/** @typedef {[NoticeKind, string, string]} Notice */
+const LABELS = { price: "Price", stop_price: "Stop price", quantity: "Quantity" };
 
 export class Commands {
   #api;
@@ -47,6 +48,12 @@ export class Commands {
     };
   }
 
+  /** Clears the ticket's note, for another account or market. An answer that is still due appears as a notice. */
+  clearNote() {
+    this.#latestId = "";
+    this.#tell("plain", "", "");
+  }
+
   /**
    * A new order, or with `exits` a list. Every copy of it has the same id, so the exchange executes it once.
    * It asks first if the same order has no answer yet. Returns whether the answer says that it was accepted.
@@ -67,28 +74,30 @@ export class Commands {
     let found = null;
     /** @type {Tell} */
     const tell = (...notice) => this.#latestId === id && this.#tell(...notice);
+    /** The last word is never dropped, even if the ticket has moved on. @type {Tell} */
+    const conclude = (...notice) => (this.#latestId === id ? this.#tell(...notice) : toast(...notice, { stays: notice[0] === "bad" }));
     /** @param {Lookup} lookup @returns {Promise<Notice>} */
     const findOut = async (lookup) => {
       found = await lookup.newOrder(account, exits.length === 0 ? id : `${id}-1`);
       if (found === null) return ["bad", "Not entered", `${what}. Its time limit has passed, so you can enter it again.`];
-      const [kind, title, text] = outcomeOf({ order: found, events: [] }, command, known(this.#instrumentOf(command.symbol)));
+      const [kind, title, text] = asNew(noteOf(found, this.#instrumentOf(command.symbol), []));
       return [kind, title, `${text} It was entered${exits.length === 0 ? "" : " with its exits"}, but the answer was lost.`];
     };
-    const answer = await this.#submit({ ...named, account }, command.symbol, what, tell, findOut, () => {
+    const answer = await this.#submit({ ...named, account }, command.symbol, what, { tell, conclude }, findOut, () => {
       this.#unanswered.delete(id);
       if (found !== null && this.#latestId === id) this.#follow([found], this.#api.newestIndex);
     });
     if (answer === null) return false;
     const { report, node, elapsedMs, sent } = answer;
+    const orders = [command, ...exits];
     if (report.status === "rejected") {
-      this.#tell("bad", "Rejected", `${what}. ${inWords(report.reason, report.detail)}${warningOf(report)}`);
+      conclude("bad", "Rejected", `${what}. ${refusalOf(report, orders)}`);
       return false;
     }
-    const [kind, title, outcome] = outcomeOf(report, command, known(this.#instrumentOf(command.symbol)));
+    const [kind, title, outcome] = asNew(noteOfReport(report, this.#instrumentOf(command.symbol)));
     const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
-    const isWarned = kind === "good" && report.warning !== undefined;
-    this.#tell(isWarned ? "wait" : kind, title, `${outcome}${exitsText(report)}${warningOf(report)} (${how})`);
-    this.#follow(report.orders ?? (report.order ? [report.order] : []), report.log_index ?? 0);
+    conclude(kind, title, `${outcome}${warningOf(report, orders)} (${how})`);
+    if (this.#latestId === id) this.#follow(report.orders ?? [known(report.order)], report.log_index ?? 0);
     return true;
   }
 
@@ -111,20 +120,26 @@ export class Commands {
     const orders = before.map((order) => own.find(order.order_id) ?? (isOpen(order) ? null : order));
     if (!orders.every((order) => order !== null)) return this.#tell("plain", "Ended", `${this.#describe(before[0])}. See Past orders.`);
     if (orders.every((order, index) => this.#progressOf(order) === this.#progressOf(before[index]))) return;
-    const [kind, title] = titleOf(orders[0]);
-    const why = "reason" in orders[0] && !isOpen(orders[0]) && orders[0].status !== "filled" ? ` ${inWords(String(orders[0].reason))}` : "";
-    this.#tell(kind, title, `${this.#describe(orders[0])}.${partText(orders[0])}${why}${exitsText({ orders })}`);
+    const fills = own.fills.filter((fill) => fill.order_id === orders[0].order_id);
+    this.#tell(...noteOf(orders[0], this.#instrumentOf(orders[0].symbol), fills, orders.slice(1)));
     this.#followed = orders.some(isOpen) ? { orders, since } : null;
   }
 
   /** @param {V1.Order} order */
   #progressOf(order) {
-    return [titleOf(order), order.filled_quantity, this.#describe(order)].join();
+    return [order.status, order.trailing_since === undefined, order.filled_quantity, this.#describe(order)].join();
   }
 
-  /** @param {V1.Order} order */
+  /** For a partly filled entry order, it first asks whether to keep the exits. @param {V1.Order} order */
   async cancel(order) {
     const { account, order_id: id } = order;
+    if (await this.#mayKeepExits(order)) {
+      const text = `${this.#describe(order)}.${partText(order)} Its exits can start for that part, or be canceled with it.`;
+      const chosen = await choice({ title: "Keep the exits?", text, yes: "Cancel them too", no: "Back", other: "Keep the exits" });
+      // A quantity that is already filled ends the order, and starts its exits (rule 73). More may have traded meanwhile.
+      if (chosen === "other") await this.#change(order, { quantity: (this.#own?.find(id) ?? order).filled_quantity });
+      if (chosen !== "yes") return;
+    }
     const answer = await this.#submit({ op: "cancel", account, order_id: id }, order.symbol, `Cancel: ${this.#describe(order)}`, null, async (lookup) => {
       const now = await this.#reread(order, lookup);
       return now.status === "canceled" ? ["plain", "Canceled", this.#describe(now)] : ["bad", "Not canceled", this.#stateOf(now)];
@@ -133,10 +148,23 @@ export class Commands {
     const { report, sent } = answer;
     // The rejection carries the order as it stands. An earlier copy of this command may have canceled it.
     if (report.status === "accepted" || (sent > 1 && report.order?.status === "canceled")) {
-      toast("plain", report.events.length > 1 ? "Canceled with its list" : "Canceled", this.#describe(order));
+      const [now, ended] = [report.order ?? order, report.events.filter(({ event }) => event === "order_canceled")];
+      toast("plain", ended.length > 1 ? "Canceled with its list" : "Canceled", `${this.#describe(now)}.${partText(now)}`);
     } else {
       toast("bad", "Not canceled", reasonOf(report, order));
     }
+  }
+
+  /** @param {V1.Order} order */
+  #exitsOf({ order_id: id }) {
+    return [...(this.#own?.orders.values() ?? [])].filter((each) => each.list_id === id && each.status === "inactive");
+  }
+
+  /** Only a read tells the rules of a list. If it fails, the user is asked, and the report tells what happened. @param {V1.Order} order */
+  async #mayKeepExits(order) {
+    if (partText(order) === "" || this.#exitsOf(order).length === 0) return false;
+    const answer = await this.#api.get(`/v1/orders/${order.order_id}?account=${encodeURIComponent(order.account)}`).catch(() => null);
+    return !answer?.document.legacy_rules;
   }
 
   /**
@@ -160,60 +188,81 @@ export class Commands {
   }
 
   /**
-   * Changes price and total quantity, texts as typed. It asks first if the price is far off. Returns whether that was done.
-   * @param {V1.Order} order @param {{price: string | null, quantity: string}} typed @param {Instrument | undefined} instrument
+   * Changes an order. It sends only the fields that differ, so it never undoes what the exchange has changed meanwhile.
+   * It asks first if a price is far off. Returns whether the editing is over.
+   * @param {V1.Order} order As it was when the editing began. @param {TypedChange} typed @param {Instrument | undefined} instrument
    */
-  async replace(order, { price, quantity }, instrument) {
+  async replace(order, typed, instrument) {
     if (instrument === undefined) {
       toast("bad", "Not changed", `The page has not loaded ${order.symbol} yet. Try again in some seconds.`);
       return false;
     }
-    /** @type {Errors} */
-    const errors = {};
-    // The exchange decides about floor and cap: the page knows the current status only of the market that it shows.
-    const priceUnits = price === null ? null : checkPrice(price, instrument, "price", errors, true);
-    const quantityUnits = checkQuantity(quantity, instrument, "quantity", errors);
-    const [wrong] = Object.entries(errors);
-    if (wrong !== undefined) {
-      toast("bad", "Not changed", `${wrong[0] === "price" ? "Price" : "Quantity"}: ${wrong[1]}`);
-      return false;
+    /** @type {TypedChange} */
+    const change = {};
+    for (const name of /** @type {const} */ (["price", "stop_price", "quantity"])) {
+      /** @type {Errors} */
+      const errors = {};
+      const text = typed[name];
+      if (text === undefined || text === order[name]) continue;
+      // The exchange decides about floor and cap: the page knows the current status only of the market that it shows.
+      const units = name === "quantity" ? checkQuantity(text, instrument, name, errors) : checkPrice(text, instrument, name, errors, name === "price");
+      if (units === null) {
+        toast("bad", "Not changed", `${LABELS[name]}: ${errors[name]}`);
+        return false;
+      }
+      const value = name === "quantity" ? instrument.quantity(units) : instrument.price(units);
+      if (value !== order[name]) change[name] = value;
     }
-    /** @type {Command & {quantity: string, price?: string}} */
-    const change = { op: "replace", account: order.account, order_id: order.order_id, quantity: instrument.quantity(known(quantityUnits)) };
-    if (priceUnits !== null && instrument.price(priceUnits) !== order.price) change.price = instrument.price(priceUnits);
-    const changed = describe({ ...order, ...change }, instrument);
-    const doubt = change.price === undefined ? null : await this.#doubtOfPrice(order, priceUnits, instrument);
-    if (doubt !== null && !(await isConfirmed({ title: "Change to this price?", text: `${changed}. ${doubt}`, yes: "Change anyway", no: "Back" }))) return false;
-    const answer = await this.#submit(change, order.symbol, `Change: ${this.#describe(order)}`, null, async (lookup) => {
+    if (Object.keys(change).length === 0) return true;
+    const wanted = { ...(this.#own?.find(order.order_id) ?? order), ...change };
+    if (wanted.order_type === "stop") delete wanted.price; // The exchange sets it.
+    const doubt = (change.price ?? change.stop_price) === undefined ? null : await this.#doubtOfPrices(wanted, change, instrument);
+    if (doubt !== null && !(await isConfirmed({ title: "Change to this price?", text: `${describe(wanted, instrument)}. ${doubt}`, yes: "Change anyway", no: "Back" }))) return false;
+    return this.#change(order, change);
+  }
+
+  /** Sends a replace, and tells what the order is afterwards. Returns whether it was accepted. @param {V1.Order} order @param {TypedChange} change */
+  async #change(order, change) {
+    const { account, order_id: id, symbol } = order;
+    /** @param {V1.Order} now @param {TypedChange} terms */
+    const has = (now, terms) => /** @type {(keyof TypedChange)[]} */ (Object.keys(change)).every((name) => now[name] === terms[name]);
+    const answer = await this.#submit({ op: "replace", account, order_id: id, ...change }, symbol, `Change: ${this.#describe(order)}`, null, async (lookup) => {
       const now = await this.#reread(order, lookup);
-      /** @param {{quantity: string, price?: string}} terms */
-      const has = (terms) => now.quantity === terms.quantity && now.price === (terms.price ?? order.price);
-      if (has(change)) return ["good", "Changed", this.#stateOf(now)];
-      return ["bad", has(order) && now.status !== "canceled" ? "Not changed" : "Not as you asked", this.#stateOf(now)];
+      if (has(now, change)) return ["good", "Changed", this.#stateOf(now)];
+      return ["bad", has(now, order) && now.status !== "canceled" ? "Not changed" : "Not as you asked", this.#stateOf(now)];
     });
     if (answer === null) return false;
-    if (answer.report.status === "rejected") {
-      toast("bad", "Not changed", reasonOf(answer.report, order) + warningOf(answer.report));
+    const { report } = answer;
+    if (report.status === "rejected") {
+      toast("bad", "Not changed", reasonOf(report, order));
       return false;
     }
-    const { order: now, events, warning } = answer.report;
-    const traded = now ? tradedText(now, events, instrument) : null;
-    toast(warning === undefined ? "good" : "wait", "Changed", `${changed}.${traded === null ? "" : ` So far: ${traded}`}${warningOf(answer.report)}`, { stays: warning !== undefined });
+    const now = known(report.order);
+    const events = report.events.filter((event) => "leaves_quantity" in event).filter((event) => event.list_id === id && event.order_id !== id);
+    const exits = now.list_type === "oco" ? [] : [...new Map(events.map((event) => [event.order_id, event])).values()];
+    const [kind, state, text] = noteOfReport(report, this.#instrumentOf(symbol), exits);
+    const isAsked = !isOpen(now) || has(now, change);
+    const title = !isOpen(now) ? state : isAsked ? "Changed" : "Not as you asked";
+    toast(isAsked ? kind : "wait", title, text + warningOf(report, []), { stays: !isAsked || kind !== "good" });
     return true;
   }
 
   /**
-   * The ticket's warning for this price, or null. The order may be in a market that the page does not show.
-   * @param {V1.Order} order @param {bigint | null} price @param {Instrument} instrument
+   * The ticket's warning for the prices of this order, or null. The order may be in a market that the page does not show.
+   * @param {V1.Order} order @param {TypedChange} change @param {Instrument} instrument
    */
-  async #doubtOfPrice({ symbol, side, order_type: type, stop_price: stop, status }, price, instrument) {
-    if (status === "inactive") return null; // An exit must fit its entry order, and the node checks that.
+  async #doubtOfPrices({ symbol, side, order_type: type, status, trigger, ...order }, change, instrument) {
+    const [price, stopPrice] = [order.price, order.stop_price].map((text) => (text === undefined ? null : instrument.priceOf(text)));
+    const draft = { side, type: type === "stop_limit" && status === "open" ? "limit" : type, trigger, price, stopPrice, trailing: parseUnits(order.trailing_percent ?? "", 2) ?? undefined };
+    const book = new LocalBook(instrument);
+    // An exit must fit its entry order, and the node checks that. The market says nothing about it yet.
+    if (status === "inactive") return priceWarning(draft, instrument, book);
     const answer = await this.#api.getSome("/v1/tickers", { symbol }).catch(() => null);
     const ticker = answer?.document.tickers.find((each) => each.symbol === symbol);
     if (ticker === undefined) return "The page cannot compare this price with the market now.";
-    const book = new LocalBook(instrument);
     book.apply({ ...ticker, channel: "book", type: "snapshot", bids: ticker.best_bid && [ticker.best_bid], asks: ticker.best_ask && [ticker.best_ask] });
-    return priceWarning({ side, type, price, stopPrice: stop === undefined ? null : instrument.priceOf(stop) }, instrument, book);
+    const mayRun = change.stop_price !== undefined && !venueRules.refusesReachedStops;
+    return (mayRun ? stopWarning(draft, instrument, book) : null) ?? priceWarning(draft, instrument, book);
   }
 
   /** @param {NewOrder | V1.Order} order */
@@ -232,15 +281,15 @@ export class Commands {
   }
 
   /**
-   * The answer, or null without a definite one; then a toast and `tell` say so, and later what `findOut` has found.
-   * @param {Command} command @param {string | null} symbol @param {string} what @param {Tell | null} tell
+   * The answer, or null without a definite one; then a toast and the `ticket` say so, and later what `findOut` has found.
+   * @param {Command} command @param {string | null} symbol @param {string} what @param {{tell: Tell, conclude: Tell} | null} ticket
    * @param {(lookup: Lookup) => Promise<Notice>} findOut @param {() => void} [settled] Is called after the last word on the command.
    */
-  async #submit(command, symbol, what, tell, findOut, settled = () => {}) {
+  async #submit(command, symbol, what, ticket, findOut, settled = () => {}) {
     const [sending, lookup] = [this.#stream.submit(command), new Lookup(this.#api, symbol)];
     /** The ticket may be out of sight, or show a later order. @param {Notice} notice */
     const announce = (notice) => {
-      tell?.(...notice);
+      ticket?.tell(...notice);
       return toast(...notice, { stays: true });
     };
     let searching = Promise.resolve({});
@@ -253,7 +302,7 @@ export class Commands {
         const giveUp = () => announce(["bad", "Outcome unknown", `${what}. The page cannot find out. Check your open orders and fills before you try again.`]);
         searching = findOut(lookup).finally(() => waiting.remove()).then(announce, giveUp);
       } else {
-        (tell === null ? toast : this.#tell)("bad", "Not sent", `${what}. ${inWords(error.code, error.message)}`);
+        (ticket?.conclude ?? toast)("bad", "Not sent", `${what}. ${inWords(error.code, error.message)}`);
       }
       return null;
     } finally {
@@ -268,26 +317,14 @@ function listOf(command, exits, id) {
   return { op: "new_list", symbol, client_list_id: id, list_type: exits.length === 1 ? "oto" : "otoco", orders: [entry, ...exits] };
 }
 
-/**
- * What has become of the exits of a list. Empty for a single order.
- * @param {Pick<V1.Report, "orders">} report
- */
-function exitsText({ orders = [] }) {
-  /** @type {Record<string, string>} */
-  const words = { inactive: "starts when it is filled", open: "is in the book", untriggered: "is waiting" };
-  /** @param {V1.Order} exit */
-  const share = (exit) => (isOpen(exit) && orders[0].status === "canceled" ? `, for ${exit.leaves_quantity}` : "");
-  /** @param {V1.Order} exit */
-  const told = (exit) => ` The ${exit.order_type === "stop" ? "stop loss" : "take profit"} ${words[exit.status] ?? `is ${exit.status}`}${share(exit)}.`;
-  return orders.slice(1).map(told).join("");
+/** A new order that ends without a trade has failed. @param {Notice} note @returns {Notice} */
+function asNew([kind, title, text]) {
+  return title === "Canceled" || title === "Expired" ? ["bad", "Nothing traded", text] : [kind, title, text];
 }
 
-/**
- * The node's warnings, to follow a sentence. Empty without one.
- * @param {V1.Report} report
- */
-function warningOf({ warning }) {
-  return (warning?.split("\n") ?? []).map((line) => ` Warning: ${line}.`).join("");
+/** @param {V1.Report} report @param {Exit[]} orders Those that were sent. */
+function refusalOf(report, orders) {
+  return inWords(report.reason, report.detail && inOwnWords(report.detail, orders)) + warningOf(report, orders);
 }
 
 /**
@@ -295,58 +332,7 @@ function warningOf({ warning }) {
  * @param {V1.Report} report @param {V1.Order} order
  */
 function reasonOf(report, { account, order_id: id }) {
-  if (report.reason !== "unknown_order") return inWords(report.reason, report.detail);
-  const status = report.order?.status;
-  return status === undefined ? `Account ${account} has no order ${id}.` : `Order ${id} is already ${status}.`;
-}
-
-/**
- * [kind, title] of an order that has changed after its entry.
- * @param {V1.Order} order @returns {[NoticeKind, string]}
- */
-function titleOf(order) {
-  if (order.status === "untriggered") return ["good", order.trailing_since === undefined ? "Waiting for the stop price" : "Trailing"];
-  if (order.status === "filled") return ["good", "Filled"];
-  if (isOpen(order)) return ["good", order.status === "inactive" ? "Waiting for its entry" : partText(order) === "" ? "In the book" : "Partly filled"];
-  return ["wait", order.status === "expired" ? "Expired" : "Canceled"];
-}
-
-/**
- * [kind, title, text] of an accepted order as it stands.
- * @param {Pick<V1.Report, "order" | "orders" | "events">} report @param {NewOrder} command @param {Instrument} instrument @returns {Notice}
- */
-function outcomeOf(report, command, instrument) {
-  const order = report.orders?.[0] ?? report.order ?? null;
-  const asked = `${describe(command, instrument)}.`;
-  const traded = order === null ? null : tradedText(order, report.events, instrument);
-  const ended = report.events.filter((event) => event.event === "order_canceled").findLast((event) => event.order_id === order?.order_id);
-  const why = ended === undefined ? "" : ` ${inWords(ended.reason)}`;
-  switch (order?.status) {
-    case "filled":
-      return ["good", "Filled", traded ?? asked];
-    case "open":
-      return traded === null ? ["good", "In the book", asked] : ["good", "Partly filled", `${traded} The rest is in the book.`];
-    case "untriggered":
-      return [...titleOf(order), asked];
-    case "canceled":
-    case "expired":
-      return traded === null ? ["bad", "Nothing traded", `${asked}${why}`] : ["wait", "Partly filled", `${traded} The rest was canceled.${why}`];
-    default:
-      return ["good", "Accepted", asked];
-  }
-}
-
-/**
- * What an order has traded, and at which price: Bought 3 of 5 ACME at 100.25. Null where it has not traded.
- * @param {V1.Order} order @param {ApiEvent[]} events @param {Instrument} instrument
- */
-function tradedText(order, events, instrument) {
-  const average = instrument.averagePrice(order);
-  if (average === null) return null;
-  const all = order.filled_quantity === order.quantity;
-  const quantity = all ? grouped(order.quantity) : `${grouped(order.filled_quantity)} of ${grouped(order.quantity)}`;
-  const trades = events.filter((event) => event.event === "trade").filter((event) => [event.maker_order_id, event.taker_order_id].includes(order.order_id));
-  const prices = new Set(trades.map((trade) => trade.price));
-  const at = prices.size === 1 ? "at" : "at an average price of";
-  return `${order.side === "buy" ? "Bought" : "Sold"} ${quantity} ${instrument.goods} ${at} ${instrument.withQuote(instrument.showPrice(average))}${asNo(order.side, instrument.price(average), instrument)}.`;
+  if (report.reason !== "unknown_order") return refusalOf(report, []);
+  const now = report.order;
+  return now ? `Order ${id} is already ${now.status}.${partText(now)}` : `Account ${account} has no order ${id}.`;
 }

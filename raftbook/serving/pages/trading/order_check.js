@@ -63,7 +63,7 @@ export function checkTicket(ticket, instrument, now) {
     : null;
   if (display !== null && quantity !== null) checkDisplay(display, quantity, instrument, errors);
   const expireTime = ticket.timeInForce === "gtd" ? checkExpiry(ticket.expireTime, now, errors) : null;
-  const units = { price, stopPrice, quantity };
+  const units = { price, stopPrice, quantity, ...(trailing !== null && { trailing }) };
   if (price !== null && quantity !== null) checkNotional((ticket.isNo ? instrument.width - price : price) * quantity, instrument, errors);
   const exits = checkExits(ticket, price ?? (trails ? null : stopPrice), instrument, errors);
   if (Object.keys(errors).length > 0) return { errors, command: null, exits, units };

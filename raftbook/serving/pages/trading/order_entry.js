@@ -3,10 +3,10 @@
 import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
-import { formatUnits, grouped, unitsOf } from "../basics/format.js";
+import { formatUnits, unitsOf } from "../basics/format.js";
 import { isConfirmed } from "../frame/confirmation.js";
-import { shorter, showAmount } from "./funds.js";
-import { checkTicket, fieldsOf, isGiven, mayPostOnly, TIMES_IN_FORCE, typedPrice, typedQuantity } from "./order_check.js";
+import { showAmount } from "./funds.js";
+import { checkTicket, fieldsOf, mayPostOnly, TIMES_IN_FORCE, typedPrice, typedQuantity } from "./order_check.js";
 import { boughtFor, estimate } from "./order_estimate.js";
 import { mirroredBook, mirroredOrder } from "./questions.js";
 import { timeInForceInWords } from "../basics/reasons.js";
@@ -223,9 +223,10 @@ export class Ticket {
     const { isContract, hasPhases } = this.#instrument;
     byId("ticket-payout-row").hidden = !isContract;
     const lacking = isContract ? this.#renderStakes(notional, traded, units, about) : this.#renderFunds(notional, units.quantity, about);
+    const lacksReserve = this.#renderReserve();
     const closed = this.#whyClosed();
     const mayCancel = hasPhases && market.status === "closed" && !this.#isReadOnly;
-    setText(byId("ticket-warning"), closed === null ? (lacking ?? warning ?? "") : mayCancel ? "You can still cancel your orders." : "");
+    setText(byId("ticket-warning"), closed === null ? (lacking ?? lacksReserve ?? warning ?? "") : mayCancel ? "You can still cancel your orders." : "");
     byId("submit").disabled = closed !== null;
     this.#form.toggleAttribute("data-closed", closed !== null);
     setText(byId("submit-text"), closed ?? this.#summary() + this.#exitsText());
@@ -233,8 +234,8 @@ export class Ticket {
 
   /** @param {TicketUnits} units @param {LocalBook} market */
   #estimate(units, market) {
-    const { side, type, trailingPercent } = this.#read();
-    return estimate({ side, type, trails: isGiven(trailingPercent), ...units }, this.#instrument, market);
+    const { side, type } = this.#read();
+    return estimate({ side, type, ...units }, this.#instrument, market);
   }
 
   /**
@@ -278,6 +279,36 @@ export class Ticket {
     return isLacking ? `You have only ${showAmount(free, buys ? quote : base)}.` : null;
   }
 
+  /** Shows what orders that buy later set aside now. Returns a warning if that is more than is free. */
+  #renderReserve() {
+    const reserve = this.#reserve();
+    byId("ticket-reserve-row").hidden = reserve === 0n;
+    if (reserve === 0n) return null;
+    const { quote } = known(this.#costs);
+    const [needed, free] = [showAmount(reserve, quote), known(this.#balances).free(quote)];
+    setText(byId("ticket-reserve"), needed);
+    const why = this.#read().side === "buy" ? "This stop" : "Buying back at the exits";
+    return reserve > free ? `${why} sets aside ${needed}, in case the price rises further. You have only ${showAmount(free, quote)}.` : null;
+  }
+
+  /** The quote asset that a stop that buys holds (rule 27), or that the exits of a sale hold beyond its proceeds (rule 32). */
+  #reserve() {
+    const [costs, instrument, { side, type }] = [this.#costs, this.#instrument, this.#read()];
+    const { units, exits } = this.#check();
+    const { price, quantity } = units;
+    if (costs === null || instrument.isContract || quantity === null) return 0n;
+    if (side === "buy") return type === "stop" ? costs.paid((this.#mostPaid(units) ?? 0n) * quantity, false) : 0n;
+    const { cost, fee } = costs.of((price ?? 0n) * quantity, false);
+    const prices = exits.map((exit) => (exit.stop_price === undefined ? instrument.priceOf(known(exit.price)) : instrument.mostPaidAfter(instrument.priceOf(exit.stop_price))));
+    return prices.map((each) => costs.paid(each * quantity, false) - (cost - fee)).reduce((most, each) => (each > most ? each : most), 0n);
+  }
+
+  /** The highest price of a stop that buys. Null while that is not known. @param {TicketUnits} units */
+  #mostPaid({ stopPrice, trailing }) {
+    const start = stopPrice ?? (trailing === undefined ? null : this.#book.lastPrice);
+    return start === null ? null : this.#instrument.mostPaidAfter(start, trailing);
+  }
+
   /**
    * In a contract: the stake for `traded`, its fee, and what it can pay. Returns a warning if the order surely needs too much.
    * @param {bigint | null} notional @param {bigint | null} traded @param {TicketUnits} ticketUnits @param {string} about
@@ -316,7 +347,7 @@ export class Ticket {
   #showShare(notional, quantity, free) {
     const buys = this.#form.elements.side.value === "buy";
     const costs = known(this.#costs);
-    const [used, all] = buys ? [costs.paid(notional ?? 0n, false), free] : [quantity ?? 0n, costs.sells(free)];
+    const [used, all] = buys ? [this.#reserve() || costs.paid(notional ?? 0n, false), free] : [quantity ?? 0n, costs.sells(free)];
     const share = all === 0n ? 0n : (used * 100n) / all;
     this.#form.elements.share.value = String(share > 100n ? 100n : share);
     setText(byId("share-text"), `${this.#form.elements.share.value}%`);
@@ -345,9 +376,9 @@ export class Ticket {
       this.#spend = money;
       quantity = boughtFor(money, costs, this.#book);
     } else if (type === "stop") {
-      const { stopPrice } = this.#check().units;
-      if (stopPrice === null) return;
-      quantity = costs.buys(money, this.#instrument.mostPaidAfter(stopPrice), false);
+      const price = this.#mostPaid(this.#check().units);
+      if (price === null) return;
+      quantity = costs.buys(money, price, false);
     } else {
       const price = this.#check().units.price ?? this.#book.asks.best ?? this.#book.lastPrice;
       if (price === null) return;
@@ -510,27 +541,4 @@ export class Ticket {
  */
 function percent(fee) {
   return `${formatUnits(fee, 4).replace(/\.?0+$/, "")}%`;
-}
-
-/**
- * What follows the price of a sell in a question: (No at 0.30).
- * @param {Side} side @param {string | undefined} price @param {Instrument | undefined} instrument
- */
-export function asNo(side, price, instrument) {
-  return instrument?.isQuestion && side === "sell" && price !== undefined ? ` (No at ${instrument.otherPrice(price)})` : "";
-}
-
-/**
- * An order in one line: Buy 5 ACME at 100.25. `instrument` is undefined while the page does not know it yet.
- * @param {Pick<NewOrder, keyof Exit | "symbol" | "quantity" | "spend" | "trailing_percent">} order @param {Instrument | undefined} instrument
- */
-export function describe({ side, quantity, spend, symbol, price, stop_price: stopPrice, trailing_percent: trailing, order_type: type }, instrument) {
-  const goods = instrument?.goods ?? symbol;
-  /** @param {string} text */
-  const money = (text) => instrument?.withQuote(grouped(text)) ?? grouped(text);
-  if (spend !== undefined) return `Buy ${goods} for ${money(shorter(spend))} at market`;
-  const stop = stopPrice === undefined ? "" : `, stop ${money(stopPrice)}`;
-  const trail = trailing === undefined ? "" : `, trailing ${Number(trailing)}%`;
-  const at = price === undefined ? (type === "market" ? " at market" : "") : ` at ${money(price)}`;
-  return `${side === "buy" ? "Buy" : "Sell"} ${grouped(known(quantity))} ${goods}${at}${asNo(side, price, instrument)}${stop}${trail}`;
 }

@@ -1,8 +1,10 @@
 // What an order would meet in the book as it is: an estimate of its total, and a warning where a price looks wrong.
 
+import { venueRules } from "../basics/venue_rules.js";
 import { formatUnits } from "../basics/format.js";
 
-/** @typedef {TicketUnits & {side: Side, type: string, trails?: boolean}} Draft */
+/** @typedef {TicketUnits & {side: Side, type: string, trigger?: string}} Draft */
+/** A price, and its name for people. @typedef {[bigint, string]} Reference */
 /** @typedef {{notional: bigint | null, isEstimate: boolean, warning: string | null, traded?: bigint, doubt?: string | null}} Estimate */
 
 /** A price further than this from the market is worth a warning. */
@@ -66,35 +68,72 @@ function estimateMarket({ side, quantity }, instrument, book) {
   let doubt = null;
   if (last === null || levels.best === null) warning = `No ${side === "buy" ? "sell" : "buy"} orders: nothing would trade now.`;
   else if (left > 0n) warning = `Only ${instrument.showQuantity(quantity - left)} of ${instrument.showQuantity(quantity)} can trade now.`;
-  if (last !== null && levels.best !== null && isFar(side, last, levels.best, instrument)) {
-    const sweep = `The last part would trade at ${instrument.showPrice(last)}, ${distance(last, levels.best, instrument)} from the best price.`;
+  const market = marketOf(side, instrument, book);
+  if (last !== null && market !== null && isFar(side, last, market[0], instrument)) {
+    const sweep = `${last === levels.best ? "It" : "The last part"} would trade at ${instrument.showPrice(last)}, ${market[0] === levels.best ? `${distance(last, market[0], instrument)} from the best price` : comparison(last, market, instrument)}.`;
     warning ??= sweep;
-    if (isTypo(side, last, levels.best, instrument)) doubt = sweep;
+    if (isTypo(side, last, market[0], instrument)) doubt = sweep;
   }
   return { notional: notional === 0n ? null : notional, isEstimate: true, warning, doubt, traded: quantity - left };
 }
 
 /**
- * A buy limit far above the market, or a sell limit far below it.
+ * A buy limit far above the market, or a sell limit far below it. A stop-limit order is compared with the price at which it
+ * runs, in both directions.
  * @param {Omit<Draft, "quantity">} draft @param {Instrument} instrument @param {LocalBook} book
  */
-export function priceWarning({ side, type, price, stopPrice }, instrument, book, isTooFar = isFar) {
-  /** @type {[bigint | null, string][]} */
-  const [bid, ask, last, stop] = [[book.bids.best, "the best bid"], [book.asks.best, "the best ask"], [book.lastPrice, "the last price"], [stopPrice, "the stop price"]];
-  const [own, opposite] = side === "buy" ? [bid, ask] : [ask, bid];
-  // The first that exists counts. In an auction the book may be crossed, so the other side says the least.
-  const references = type === "stop_limit" ? [stop] : book.status === "auction" ? [last, own, opposite] : [opposite, last, own];
-  const [reference, name] = references.find(([each]) => each !== null) ?? [null, ""];
-  if (price === null || reference === null || !isTooFar(side, price, reference, instrument)) return null;
-  return `This price is ${distance(price, reference, instrument)} ${price > reference ? "above" : "below"} ${name}, ${instrument.showPrice(reference)}.`;
+export function priceWarning(draft, instrument, book, isTooFar = isFar) {
+  const { side, type, price } = draft;
+  const reference = type === "stop_limit" ? triggerOf(draft, instrument, book) : marketOf(side, instrument, book);
+  if (price === null || reference === null) return null;
+  const text = () => `This price is ${comparison(price, reference, instrument)}.`;
+  if (isTooFar(side, price, reference[0], instrument)) return text();
+  const cannotTrade = type === "stop_limit" && isTooFar(side === "buy" ? "sell" : "buy", price, reference[0], instrument);
+  return cannotTrade ? `${text()} The order cannot ${side} there.` : null;
 }
 
-/** @param {Draft} draft @param {Instrument} instrument @param {LocalBook} localBook */
-function stopWarning({ side, stopPrice, trails }, instrument, { lastPrice }) {
-  if (stopPrice === null || lastPrice === null) return null;
-  const triggers = side === "buy" ? lastPrice >= stopPrice : lastPrice <= stopPrice;
-  if (!triggers) return null;
-  return `The last price, ${instrument.showPrice(lastPrice)}, has already reached this stop price: the order ${trails ? "starts to trail" : "is triggered"} at once.`;
+/**
+ * The price that an order of this side is compared with. It is the best of the other side, unless that is itself far off.
+ * @param {Side} side @param {Instrument} instrument @param {LocalBook} book @returns {Reference | null}
+ */
+function marketOf(side, instrument, book) {
+  /** @param {bigint | null} price @param {string} name @returns {Reference | null} */
+  const named = (price, name) => (price === null ? null : [price, name]);
+  const [bid, ask, last] = [named(book.bids.best, "the best bid"), named(book.asks.best, "the best ask"), named(book.lastPrice, "the last price")];
+  const [own, opposite] = side === "buy" ? [bid, ask] : [ask, bid];
+  // In an auction the book may be crossed, so the other side says the least.
+  if (book.status === "auction") return last ?? own ?? opposite;
+  // The own side may have moved past an old last price.
+  const usual = last === null || (own !== null && (side === "buy" ? own[0] > last[0] : own[0] < last[0])) ? own : last;
+  return opposite === null || (usual !== null && isTypo(side, opposite[0], usual[0], instrument)) ? usual : opposite;
+}
+
+/**
+ * The price at which a stop runs. One that trails runs behind its stop price, or behind the market if it trails at once.
+ * @param {Omit<Draft, "quantity">} draft @param {Instrument} instrument @param {LocalBook} book @returns {Reference | null}
+ */
+function triggerOf(draft, instrument, book) {
+  const { side, stopPrice, trailing } = draft;
+  if (!trailing) return stopPrice === null ? null : [stopPrice, "the stop price"];
+  const start = stopPrice === null || isReached(draft, book) ? (book.lastPrice ?? marketOf(side, instrument, book)?.[0]) : stopPrice;
+  return start === undefined ? null : [start + ((side === "buy" ? trailing : -trailing) * start) / 10_000n, "the price at which it would run"];
+}
+
+/** @param {Omit<Draft, "quantity">} draft @param {LocalBook} book */
+function isReached({ side, stopPrice, trigger = side === "buy" ? "above" : "below" }, { lastPrice }) {
+  return stopPrice !== null && lastPrice !== null && (trigger === "above" ? lastPrice >= stopPrice : lastPrice <= stopPrice);
+}
+
+/** @param {Omit<Draft, "quantity">} draft @param {Instrument} instrument @param {LocalBook} book */
+export function stopWarning(draft, instrument, book) {
+  if (!isReached(draft, book)) return null;
+  const result = draft.trailing ? "starts to trail at once" : venueRules.refusesReachedStops ? "will be refused" : "is triggered at once";
+  return `The last price, ${instrument.showPrice(book.lastPrice ?? 0n)}, has already reached this stop price: the order ${result}.`;
+}
+
+/** Such as: 12.5% above the last price, 100.00. @param {bigint} price @param {Reference} reference @param {Instrument} instrument */
+function comparison(price, [other, name], instrument) {
+  return `${distance(price, other, instrument)} ${price > other ? "above" : "below"} ${name}, ${instrument.showPrice(other)}`;
 }
 
 /** @param {Side} side @param {LocalBook} book */
@@ -123,6 +162,6 @@ function isTypo(side, price, reference, instrument) {
  */
 function distance(price, reference, instrument) {
   const apart = price > reference ? price - reference : reference - price;
-  if (instrument.isContract) return instrument.showDistance(apart);
+  if (instrument.isContract || reference === 0n) return instrument.showDistance(apart);
   return `${formatUnits((apart * 1_000n) / reference, 1)}%`;
 }

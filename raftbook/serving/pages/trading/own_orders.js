@@ -1,6 +1,6 @@
 // The open orders and fills of one account, kept up to date from the channel `orders`.
 
-import { grouped } from "../basics/format.js";
+import { formatUnits, grouped, unitsOf } from "../basics/format.js";
 
 /** @typedef {(symbol: string, one: string, other: string, sign: bigint) => string} AddDecimals */
 
@@ -13,6 +13,10 @@ export class OwnOrders {
   orders = new Map();
   /** The latest first. @type {Fill[]} */
   fills = [];
+  /** What the table of fills says while the earlier ones are missing. Null once they are there. @type {string | null} */
+  pastProblem = "Loading …";
+  /** Where the stops that trail would run now, by order id. No feed tells it. @type {Map<number, string | undefined>} */
+  triggerPrices = new Map();
   /** Why trades were taken back, by trade id, as far as it is known. @type {Map<number, string>} */
   explanations = new Map();
   /** The log index of the last message; null before the first snapshot. @type {number | null} */
@@ -67,6 +71,7 @@ export class OwnOrders {
    * @param {V1.Fill[]} fills
    */
   addPast(fills) {
+    this.pastProblem = null;
     this.noteBusts(fills.filter((fill) => fill.corrected));
     const known = new Set(this.fills.map(nameOf));
     const past = fills.map((fill) => ({ ...fill, role: fill.liquidity, corrected: fill.corrected || this.explanations.has(fill.trade_id) })).filter((fill) => !known.has(nameOf(fill)));
@@ -131,6 +136,7 @@ export class OwnOrders {
       if (isOpen(event)) {
         const enteredAt = event.event === "order_accepted" && event.status !== "inactive" ? event.log_index : before?.enteredAt;
         delete before?.trailing_since; // A change can make a stop start anew.
+        if (event.trailing_since === undefined) this.triggerPrices.delete(event.order_id);
         this.orders.set(event.order_id, { ...before, ...event, enteredAt });
       } else {
         this.#end(event);
@@ -157,7 +163,7 @@ export class OwnOrders {
       if (order !== undefined) {
         const filled = this.#addDecimals(trade.symbol, order.filled_quantity, trade.quantity, 1n);
         const leaves = this.#addDecimals(trade.symbol, order.leaves_quantity, trade.quantity, -1n);
-        const traded = { ...order, filled_quantity: filled, leaves_quantity: leaves };
+        const traded = { ...order, filled_quantity: filled, leaves_quantity: leaves, notional: withTrade(order.notional, trade) };
         if (isZero(leaves)) this.#end({ ...traded, status: "filled" });
         else this.orders.set(orderId, traded);
       }
@@ -177,6 +183,12 @@ export function isOpen({ status }) {
  */
 export function partText({ quantity, filled_quantity: filled }) {
   return isZero(filled) || filled === quantity ? "" : ` ${grouped(filled)} of ${grouped(quantity)} traded.`;
+}
+
+/** A notional has the decimals of a price and a quantity together. @param {string} notional @param {V1.Trade} trade */
+function withTrade(notional, { price, quantity }) {
+  const [ofPrice, ofQuantity] = [price, quantity].map((text) => text.split(".")[1]?.length ?? 0);
+  return formatUnits(unitsOf(notional, ofPrice + ofQuantity) + unitsOf(price, ofPrice) * unitsOf(quantity, ofQuantity), ofPrice + ofQuantity);
 }
 
 /** @param {string} decimal */

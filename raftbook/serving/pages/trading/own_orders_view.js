@@ -2,7 +2,7 @@
 
 import { known } from "../basics/checks.js";
 import { byId, element, everyFrame, icon, setText } from "../basics/dom.js";
-import { grouped, parseUnits, shareOf, showTime } from "../basics/format.js";
+import { grouped, parseUnits, shareOf, showMoment } from "../basics/format.js";
 import { inWords, timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
 import { shorter } from "./funds.js";
 
@@ -11,7 +11,7 @@ import { shorter } from "./funds.js";
 /**
  * @typedef {object} OrderActions
  * @property {(order: V1.Order) => Promise<void>} cancel
- * @property {(order: V1.Order, typed: {price: string | null, quantity: string}) => Promise<boolean>} replace
+ * @property {(order: V1.Order, typed: TypedChange) => Promise<boolean>} replace
  * @property {() => void} cancelAll
  * @property {() => void} loadEnded Loads the past orders, if their tab is open.
  * @property {(fill: Fill) => void} saveReceipt
@@ -42,7 +42,7 @@ export class OwnOrdersView {
   show(orders) {
     this.#orders = orders;
     this.#fillsShown = "";
-    this.showEnded([]); // Those of another account.
+    this.showEnded([], "Loading …"); // Those of another account.
     this.#actions.loadEnded();
     this.render();
   }
@@ -81,7 +81,7 @@ export class OwnOrdersView {
   /** @param {Row} row @param {number} id */
   #offerActions(row, id) {
     row.editing = false;
-    const edit = element("button", { type: "button", title: "Change price or quantity", "aria-label": `Change order ${id}` }, icon("edit"));
+    const edit = element("button", { type: "button", title: "Change prices or quantity", "aria-label": `Change order ${id}` }, icon("edit"));
     edit.addEventListener("click", () => this.#edit(row, row.order));
     const title = row.dataset.list === undefined ? "Cancel" : "Cancel it and the other orders of its list";
     const cancel = element("button", { type: "button", class: "cancel", title, "aria-label": `Cancel order ${id}` }, icon("close"));
@@ -103,8 +103,8 @@ export class OwnOrdersView {
     parts.side.className = `of-side ${order.side}-text`;
     setText(parts.type, order.display_quantity === undefined ? (TYPE_WORDS[order.order_type] ?? order.order_type) : "Iceberg");
     if (!row.editing) {
-      setText(parts.price, pricesOf(order));
-      setText(parts.quantity, grouped(order.quantity));
+      setText(parts.price, pricesOf(order, this.#orders?.triggerPrices.get(order.order_id)));
+      setText(parts.quantity, `${grouped(order.quantity)}${order.display_quantity === undefined ? "" : ` · displayed ${grouped(order.display_quantity)}`}`);
     }
     setText(row.filledText, grouped(order.filled_quantity));
     const share = shareOf(parseUnits(order.filled_quantity, decimals) ?? 0n, parseUnits(order.quantity, decimals) ?? 1n);
@@ -116,7 +116,7 @@ export class OwnOrdersView {
   }
 
   /**
-   * Turns price and quantity into fields. Enter saves, Escape discards.
+   * Turns prices and quantity into fields. Enter saves, Escape discards.
    * @param {Row} row @param {V1.Order} order
    */
   #edit(row, order) {
@@ -126,8 +126,10 @@ export class OwnOrdersView {
     const field = (label, value) => element("input", { value, inputmode, "aria-label": `${label} of order ${order.order_id}` });
     // The exchange sets the price of a stop that buys.
     const price = order.price === undefined || order.order_type === "stop" ? null : field("Price", order.price);
+    const stop = order.stop_price === undefined || order.status === "open" ? null : field("Stop", order.stop_price);
     const quantity = field("Total quantity", order.quantity);
-    if (price !== null) row.parts.price.replaceChildren(price);
+    const first = price ?? stop ?? quantity;
+    if (first !== quantity) row.parts.price.replaceChildren(price ?? "", ...(stop === null ? [] : [" ", element("label", {}, element("small", { class: "soft" }, "stop "), stop)]));
     row.parts.quantity.replaceChildren(element("small", { class: "soft", title: "With what has been filled" }, "in total "), quantity);
     const leave = () => {
       row.parts.price.replaceChildren();
@@ -139,12 +141,12 @@ export class OwnOrdersView {
     const save = async () => {
       if (isSaving) return;
       isSaving = true;
-      const accepted = await this.#actions.replace(order, { price: price?.value ?? null, quantity: quantity.value });
+      const accepted = await this.#actions.replace(order, { price: price?.value, stop_price: stop?.value, quantity: quantity.value });
       isSaving = false;
       if (accepted) leave();
-      else (price ?? quantity).focus();
+      else first.focus();
     };
-    for (const input of [price, quantity].filter((each) => each !== null)) {
+    for (const input of [price, stop, quantity].filter((each) => each !== null)) {
       input.addEventListener("keydown", (event) => {
         event.stopPropagation();
         if (event.key === "Enter") save();
@@ -156,7 +158,7 @@ export class OwnOrdersView {
     const discard = element("button", { type: "button", title: "Discard the change", "aria-label": `Discard the change of order ${order.order_id}` }, icon("close"));
     discard.addEventListener("click", leave);
     row.buttons.replaceChildren(accept, discard);
-    (price ?? quantity).select();
+    first.select();
   }
 
   /** @param {Fill} fill */
@@ -172,9 +174,10 @@ export class OwnOrdersView {
   }
 
   /** @param {OwnOrders} orders */
-  #renderFills({ fills, explanations }) {
-    setText(byId("fill-count"), String(fills.length));
+  #renderFills({ fills, explanations, problem, pastProblem }) {
+    setText(byId("fill-count"), pastProblem === null ? String(fills.length) : "…");
     byId("fills-empty").hidden = fills.length > 0;
+    setText(byId("fills-empty"), problem ?? pastProblem ?? "No fills yet");
     // New fills come first, and past ones last.
     const shown = `${fills[0]?.trade_id} ${fills.length} ${fills.filter((fill) => fill.corrected).length} ${explanations.size}`;
     if (shown === this.#fillsShown) return;
@@ -184,7 +187,7 @@ export class OwnOrdersView {
         element(
           "tr",
           { "data-corrected": fill.corrected },
-          element("td", { class: "soft" }, showTime(fill.timestamp)),
+          element("td", { class: "soft" }, showMoment(fill.timestamp)),
           element("td", {}, element("b", {}, fill.symbol)),
           element("td", { class: `${fill.side}-text` }, fill.side === "buy" ? "Bought" : "Sold"),
           element("td", { class: "number" }, grouped(fill.price)),
@@ -201,17 +204,18 @@ export class OwnOrdersView {
   }
 
   /**
-   * `orders` have ended, the latest first, as GET /v1/orders?status=closed has them.
+   * `orders` have ended, the latest first, as GET /v1/orders?status=closed has them. `empty` stands in place of none.
    * @param {V1.EndedOrder[]} orders
    */
-  showEnded(orders) {
+  showEnded(orders, empty = "No past orders") {
+    setText(byId("ended-empty"), empty);
     byId("ended-empty").hidden = orders.length > 0;
     byId("ended-rows").replaceChildren(
       ...orders.map((order) =>
         element(
           "tr",
           {},
-          element("td", { class: "soft" }, showTime(order.ended_at)),
+          element("td", { class: "soft" }, showMoment(order.ended_at)),
           element("td", {}, element("b", {}, order.symbol)),
           element("td", { class: `${order.side}-text` }, order.side === "buy" ? "Buy" : "Sell"),
           element("td", { class: "number" }, pricesOf(order)),
@@ -248,9 +252,10 @@ export class OwnOrdersView {
   }
 }
 
-/** @param {V1.Order} order */
-function pricesOf({ price, stop_price: stop, trailing_percent: trailing }) {
-  return [price && grouped(price), stop && `stop ${grouped(stop)}`, trailing && `trailing ${trailing}%`].filter(Boolean).join(" · ") || "Market";
+/** @param {V1.Order} order @param {string} [trigger] The price at which a stop that trails would run now. */
+function pricesOf({ price, stop_price: stop, trailing_percent: trailing, status }, trigger) {
+  const runs = status === "untriggered" && trigger && `runs at ${grouped(trigger)}`;
+  return [price && grouped(price), stop && `stop ${grouped(stop)}`, trailing && `trailing ${trailing}%`, runs].filter(Boolean).join(" · ") || "Market";
 }
 
 /** @param {V1.EndedOrder} order @param {string | null} busted */

@@ -1,0 +1,179 @@
+// The statement of one account, on all pages: its balances, its open holds, those that will pay it, and every line of its ledger.
+
+import { element } from "../basics/dom.js";
+import { grouped, showMoment } from "../basics/format.js";
+import { inWords } from "../basics/reasons.js";
+import { LOADING, Table } from "../basics/table.js";
+import { isFinal } from "../connection/api.js";
+import { shorter } from "../trading/funds.js";
+import { heldParts, HOLD_COLUMNS, keyOfHold, readHolds } from "./held.js";
+import { PagedTable } from "./paged_table.js";
+
+/** @typedef {V1.Balance & {parts: string[]}} SplitBalance */
+
+/** Lines can cancel each other out, so they are read this often even while the balances stay the same. */
+const LINES_INTERVAL_MS = 10_000;
+const TURNS = /** @type {[string, string]} */ (["Back", "More"]);
+
+/** `market` is the name of the line's instrument. @type {Record<V1.LedgerLine["cause"], (line: V1.LedgerLine, market: string) => string>} */
+const CAUSES = {
+  deposit: () => "Deposit",
+  withdraw: () => "Withdrawal",
+  transfer: ({ amount, other_account: other }) => `Transfer ${amount.startsWith("-") ? "to" : "from"} ${other}`,
+  trade: (_, market) => `Trade in ${market}`,
+  fee: ({ amount, order_id: own }, market) => `${amount.startsWith("-") ? (own === undefined ? "Rebate paid" : "Fee") : own === undefined ? "Fee earned" : "Rebate"} in ${market}`,
+  settlement: (_, market) => `Payout of ${market}`,
+  trade_correction: (_, market) => `Trade in ${market} busted`,
+  fee_correction: (_, market) => `Fee in ${market} taken back`,
+  settlement_correction: (_, market) => `Result of ${market} corrected`,
+  refund: (_, market) => `Refund in ${market}`,
+  payment: () => "Payment by the operator",
+  dividend: ({ dividend_asset: asset }) => `Dividend on ${asset}`,
+};
+
+export class Statement {
+  node;
+  #account = "";
+  /** The balances for which the lines were last read, as JSON. */
+  #linesOf = "";
+  #isLoading = false;
+  #isOutdated = false;
+  #asset = element("select", { name: "statement-asset" }, element("option", { value: "" }, "All"));
+  #lastDay = element("input", { name: "statement-day", type: "date", min: "1970-01-02", max: "2200-01-01" });
+  #api;
+  #balances;
+  /** @type {PagedTable<V1.Hold>} */
+  #own;
+  /** @type {PagedTable<V1.Hold>} */
+  #incoming;
+  #lines;
+
+  /**
+   * `nameOf(symbol)` names a market. The operator's page gives the buttons of a balance and of a hold.
+   * @param {Api} api
+   * @param {{nameOf?: (symbol: string) => string, ofBalance?: (balance: V1.Balance) => Actions, ofHold?: (hold: V1.Hold) => Actions}} [options]
+   */
+  constructor(api, { nameOf = (symbol) => symbol, ofBalance, ofHold } = {}) {
+    this.#api = api;
+    /** @param {string} title @param {(balance: SplitBalance) => string} cell */
+    const number = (title, cell) => ({ title, isNumber: true, cell });
+    this.#balances = /** @type {Table<SplitBalance>} */ (new Table({
+      columns: [
+        { title: "Asset", cell: ({ asset }) => element("b", {}, asset) },
+        number("Balance", ({ balance }) => money(balance)),
+        number("In orders", ({ parts }) => parts[0]),
+        number("In holds", ({ parts }) => parts[1]),
+        number("Credit", ({ credit_limit: credit }) => (/[1-9]/.test(credit) ? money(credit) : "–")),
+        number("Free", ({ free }) => money(free)),
+      ],
+      key: ({ asset }) => asset,
+      actions: ofBalance,
+      empty: "No money.",
+    }));
+    const { owner, reference, amount, payee, since, expiry } = HOLD_COLUMNS;
+    /** @param {Column<V1.Hold>} party @returns {PagedTable<V1.Hold>} */
+    const holds = (party) => new PagedTable(api, { columns: [reference, amount, party, since, expiry], key: keyOfHold, actions: ofHold, empty: "No more holds." }, TURNS, () => showParts());
+    [this.#own, this.#incoming] = [holds(payee), holds(owner)];
+    this.#lines = /** @type {PagedTable<V1.LedgerLine>} */ (new PagedTable(api, {
+      columns: [
+        { title: "Date", cell: ({ timestamp }) => showMoment(timestamp) },
+        { title: "Cause", cell: (line) => causeOf(line, nameOf(line.symbol ?? "")) },
+        { title: "Reference", cell: ({ reference: text, trade_id: id }) => text ?? (id === undefined ? "" : `Trade ${id}`) },
+        { title: "Amount", isNumber: true, cell: ({ amount: text, asset }) => (text.startsWith("-") ? `${money(text)} ${asset}` : element("span", { class: "buy-text" }, `+${money(text)} ${asset}`)) },
+        { title: "Balance", isNumber: true, cell: ({ balance, asset }) => (balance === null ? "unknown" : `${money(balance)} ${asset}`) },
+      ],
+      key: (line) => `line ${this.#lines.items?.indexOf(line)}`,
+      empty: "No money has moved.",
+    }, ["Newer", "Older"], () => showParts()));
+    const gap = element("p", { class: "note", hidden: true }, "This node's history begins here. There may be earlier lines.");
+    const filters = [element("label", {}, "Asset", this.#asset), element("label", {}, "Up to", this.#lastDay)];
+    const [own, incoming] = [part("own-holds", "Open holds", [], this.#own.node), part("incoming-holds", "Holds that will pay this account", [], this.#incoming.node)];
+    const showParts = () => {
+      [own.hidden, incoming.hidden, gap.hidden] = [this.#own.isEmpty, this.#incoming.isEmpty, !this.#lines.lacksRest];
+    };
+    this.node = element("div", { class: "statement" }, part("sums", "Balances", [], this.#balances.node), own, incoming, part("lines", "Movements", filters, this.#lines.node, gap));
+    for (const filter of filters) filter.addEventListener("change", () => this.#loadLines(0, this.#linesOf));
+  }
+
+  /** Removes all that is not of this account. @param {string} account */
+  clear(account) {
+    if (account === this.#account) return;
+    this.#account = account;
+    this.#balances.show([], LOADING);
+    [this.#asset.value, this.#lastDay.value] = ["", ""];
+    for (const table of [this.#own, this.#incoming, this.#lines]) table.clear();
+  }
+
+  /**
+   * Shows this account as it is now. The page calls it every few seconds, which also repeats a read that has failed.
+   * One load runs at a time.
+   * @param {string} account
+   */
+  async refresh(account) {
+    this.clear(account);
+    this.#isOutdated = true;
+    if (this.#isLoading) return;
+    this.#isLoading = true;
+    while (this.#isOutdated) {
+      this.#isOutdated = false;
+      await this.#load(this.#account);
+    }
+    this.#isLoading = false;
+  }
+
+  /** @param {string} account */
+  async #load(account) {
+    const name = encodeURIComponent(account);
+    const found = await this.#readBalances(account).catch((error) => {
+      if (isFinal(error) && account === this.#account) this.#balances.show([], inWords(error.code, error.message));
+      return null;
+    });
+    if (account !== this.#account) return;
+    if (found !== null) this.#balances.show(found.balances);
+    const atLeast = found?.logIndex ?? 0;
+    this.#own.load(`/v1/holds?account=${name}`, { atLeast });
+    this.#incoming.load(`/v1/holds?to_account=${name}`, { atLeast });
+    this.#loadLines(atLeast, JSON.stringify(found?.balances.map(({ asset, balance }) => [asset, balance])));
+    if (this.#asset.options.length === 1) await this.#offerAssets();
+  }
+
+  /** The holds are read before and after the balances. If they differ, the page cannot tell how `held` is split. @param {string} account */
+  async #readBalances(account) {
+    const before = await readHolds(this.#api, account, this.#api.newestIndex);
+    const { document, logIndex } = await this.#api.get(`/v1/balances?account=${encodeURIComponent(account)}&at_least=${before.logIndex}`);
+    const after = logIndex === before.logIndex ? before : await readHolds(this.#api, account, logIndex);
+    const own = JSON.stringify(before.holds) === JSON.stringify(after.holds) ? after : null;
+    return { balances: document.map((balance) => ({ ...balance, parts: heldParts(balance, own) })), logIndex };
+  }
+
+  /** @param {number} atLeast @param {string} balances */
+  #loadLines(atLeast, balances) {
+    const query = new URLSearchParams({ account: this.#account });
+    if (this.#asset.value !== "") query.set("asset", this.#asset.value);
+    if (this.#lastDay.value !== "" && this.#lastDay.validity.valid) query.set("to_time", new Date(`${this.#lastDay.value}T24:00`).toISOString());
+    if (balances !== this.#linesOf) this.#lines.expire();
+    this.#linesOf = balances;
+    this.#lines.load(`/v1/ledger?${query}`, { atLeast, keepMs: LINES_INTERVAL_MS });
+  }
+
+  async #offerAssets() {
+    const answer = await this.#api.get("/v1/assets").catch(() => null);
+    this.#asset.append(...(answer?.document ?? []).map(({ asset }) => element("option", { value: asset }, asset)));
+  }
+}
+
+/** @param {string} name Its class. @param {string} title @param {Child[]} tools @param {...Child} content */
+function part(name, title, tools, ...content) {
+  return element("div", { class: name, role: "group", "aria-label": title, hidden: name.endsWith("holds") }, element("div", { class: "part-head" }, element("h3", {}, title), ...tools), ...content);
+}
+
+/** @param {string} text */
+function money(text) {
+  return shorter(grouped(text)).replace("-", "−");
+}
+
+/** @param {V1.LedgerLine} line @param {string} market */
+function causeOf(line, market) {
+  const what = element("bdi", {}, CAUSES[line.cause](line, market));
+  return line.explanation === undefined ? what : element("span", {}, what, ": ", element("bdi", {}, line.explanation));
+}
