@@ -429,8 +429,8 @@ async def test_a_bet_with_a_revoked_key_says_so(url, page):
     with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
         names = {"key_id": key.key_id, "name": "late", "role": "trade", "accounts": ["alice"]}
         client.submit({"op": "create_key", **names, "public_key": derive_public_key(key.secret)})
+    await page.add_init_script(f"sessionStorage.setItem('raftbook.key', '{format_key(key)}')")
     await page.goto(f"{url}/questions#LATE")
-    await use_key(page, format_key(key))
     await offer(page, "Yes", "2", "Stake 2.00")
     enter(url, {"op": "revoke_key", "key_id": key.key_id})
     await press(page.locator("#key-dialog"), "Cancel")

@@ -4,6 +4,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from decimal import Decimal
 from itertools import pairwise
@@ -153,6 +154,21 @@ async def test_the_operator_finds_a_hold_and_is_told_how_it_has_ended(venue: str
         await until(lambda: client.holds(account="owner", reference="late")[0]["status"] == "expired", "the expiry")
     await send(page, "Release")
     await expect(toasts.locator(".toast").last).to_have_text("late has expired")
+
+
+async def test_a_hold_shows_what_is_still_held_and_its_present_expiry(venue: str, page: Page):
+    part = {"op": "capture", "hold": "parcels", "amount": "3", "keep_rest": True}
+    later = {"op": "extend", "hold": "parcels", "expire_time": "2099-06-15T12:00:00Z"}
+    hold = payment("hold", "buyer", "10", "parcels", to_account="shop", expire_time="2098-06-15T12:00:00Z")
+    legs = {"op": "transfer_list", "account": "buyer", "reference": "first", "legs": [part, later]}
+    enter(venue, deposit("buyer", "20", "s"), hold, legs)
+    await open_with_key(page, f"{venue}/admin#accounts/buyer", "operator")
+    await expect(row(page, "hold buyer parcels")).to_have_text(re.compile(r"parcels7.00 USDshop.*2099"))
+    await expect(page.locator(".statement .sums tbody")).to_contain_text("USD17.000.007.00")
+    await expect(page.locator(".statement .lines tbody tr").first).to_contain_text("Transfer to shopfirst")
+    await page.get_by_role("link", name="Accounts").click()
+    await page.get_by_role("link", name="shop").click()
+    await expect(page.locator(".statement .lines tbody tr")).to_contain_text(["from buyerfirst (of buyer)+3.00 USD"])
 
 
 async def answer_with(route, document) -> None:

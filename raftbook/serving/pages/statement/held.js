@@ -7,12 +7,10 @@ import { shorter } from "../trading/funds.js";
 
 const MOST_SUMMED = 1_000;
 
-/** Below level 10, a hold has only its first amount and expiry. @typedef {V1.Hold & {held_amount?: string, expires_at?: number}} Hold */
-
-/** @param {Hold} hold */
+/** Below level 10, a hold has only its first amount and expiry. @param {V1.Hold} hold */
 export const stillHeld = (hold) => hold.held_amount ?? hold.amount;
 
-/** @type {Record<"owner" | "reference" | "amount" | "payee" | "since" | "expiry", Column<Hold>>} */
+/** @type {Record<"owner" | "reference" | "amount" | "payee" | "since" | "expiry", Column<V1.Hold>>} */
 export const HOLD_COLUMNS = {
   owner: { title: "From", cell: ({ account }) => account },
   reference: { title: "Reference", cell: ({ reference }) => reference },

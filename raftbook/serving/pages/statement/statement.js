@@ -78,7 +78,7 @@ export class Statement {
       columns: [
         { title: "Date", cell: ({ timestamp }) => showMoment(timestamp) },
         { title: "Cause", cell: (line) => causeOf(line, nameOf(line.symbol ?? "")) },
-        { title: "Reference", cell: ({ reference: text, trade_id: id }) => text ?? (id === undefined ? "" : `Trade ${id}`) },
+        { title: "Reference", cell: referenceOf },
         { title: "Amount", isNumber: true, cell: ({ amount: text, asset }) => (text.startsWith("-") ? `${money(text)} ${asset}` : element("span", { class: "buy-text" }, `+${money(text)} ${asset}`)) },
         { title: "Balance", isNumber: true, cell: ({ balance, asset }) => (balance === null ? "unknown" : `${money(balance)} ${asset}`) },
       ],
@@ -170,6 +170,12 @@ function part(name, title, tools, ...content) {
 /** @param {string} text */
 function money(text) {
   return shorter(grouped(text)).replace("-", "−");
+}
+
+/** A reference is unique only within its owner's account, so a lookup needs both. @param {V1.LedgerLine} line */
+function referenceOf({ reference, account, owner = account, trade_id: id }) {
+  if (reference === undefined) return id === undefined ? "" : `Trade ${id}`;
+  return owner === account ? reference : `${reference} (of ${owner})`;
 }
 
 /** @param {V1.LedgerLine} line @param {string} market */
