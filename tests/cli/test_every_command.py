@@ -72,6 +72,7 @@ AT_A_NODE = {
     "capture": ("--account", "carol", "--reference", "h1"),
     "release": ("--account", "alice", "--reference", "open"),
     "transfers": ("--account", "carol", "--reference", "h1"),
+    "payment": ("h1", "--account", "carol"),
     "balances": (),
     "fills": ("--account", "default"),
     "settlements": (),

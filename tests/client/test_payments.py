@@ -125,9 +125,9 @@ def test_the_escrow_of_the_guide_pays_once(venue, fee, status, paid):
     assert payment["transfers"] == venue.transfers(account=8, owner=7, reference=deal) != []
 
 
-def test_the_command_line_pays_a_hold_in_parts_and_finds_them():
-    def run(*arguments):
-        finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table", "--account", "7"])
+def test_the_command_line_pays_a_hold_in_parts_and_finds_them(tmp_path):
+    def run(*arguments, account=("--account", "7")):
+        finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table", *account])
         return " ".join(finished.output.split())
 
     with served_node(*GAME) as url:
@@ -135,6 +135,11 @@ def test_the_command_line_pays_a_hold_in_parts_and_finds_them():
         paid = run("transfer-list", "capture 20 of deal keep-rest", "extend deal until 2099-01-01T00:00:00Z")
         assert "open, 20 captured, 30 still held, until 2099-01-01 00:00:00 UTC" in paid
         assert "2099-01-01" in run("holds")
+        assert "GOLD" in run("transfers", "--owner", "7", "--reference", "deal", account=("--account", "8"))
+        legs = [{"op": "capture", "account": "7", "hold": "deal", "amount": "31"}]
+        file = tmp_path / "list.jsonl"
+        file.write_text(json.dumps({"op": "transfer_list", "account": "shop", "reference": "dry", "legs": legs}))
+        assert "only 30 GOLD is held" in run("submit", "--file", str(file), "--dry-run", account=())
         assert "released, 20 captured" in run("transfer-list", "release deal")
         assert "hold_not_open" in run("transfer-list", "capture deal", "--reference", "late")
         assert re.match("deal of 7: released .* transfer 7 20 GOLD .* to 8 from the hold deal$", run("payment", "deal"))

@@ -156,6 +156,7 @@ def transfers(
     *,
     account: OfAccount = None,
     reference: str | None = options.text("--reference", "REFERENCE", "Only the account's payment with this reference."),
+    owner: str | None = options.text("--owner", "ACCOUNT", "The reference's owner, if that is another account."),
     from_time: Since = None,
     to_time: Until = None,
     limit: int | None = options.number_or_all("--limit", _LIMIT),
@@ -165,6 +166,7 @@ def transfers(
 ) -> None:
     """Lists deposits, withdrawals and transfers, or looks one up by its reference. The newest comes first."""
     names: dict[str, Any] = {"account": options.or_unset(account), "reference": options.or_unset(reference)}
+    names["owner"] = options.or_unset(owner)
     period: dict[str, Any] = {"from_time": from_time, "to_time": to_time, "limit": _rows_for(limit, output)}
     found = read_table(
         access, lambda client: of_account(client, account, client.transfers(**names, **period, **read._asdict()))
@@ -225,7 +227,9 @@ def export(
     if what != "ledger" and asset is not None:
         raise WrongUsageError("--asset works only with --what ledger; add that, or leave out --asset")
     if what == "trades" and account is not None:
-        raise WrongUsageError("trades are of two accounts; use --what fills with --account")
+        raise WrongUsageError(
+            "--what trades has the trades of all accounts, so it takes no --account; use --what fills for those of one"
+        )
 
     chosen = format_of(file, Format(file_format) if file_format else None)
     # Write to /dev/stdout as a stream. It may point to a file that the shell appends to, and the export must not
