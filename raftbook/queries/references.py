@@ -10,7 +10,7 @@ from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
 
 def wanted_index(state: State) -> int | None:
     """The log index that a search of the history should reach, or None if payments need no search."""
-    return index_to_search(state.exchange, 0)
+    return index_to_search(state.exchange)
 
 
 def search_is_enough(state: State, searched_index: int, now: int) -> bool:

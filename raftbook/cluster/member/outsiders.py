@@ -12,7 +12,7 @@ steps:
 |---|---|---|
 | entries, snapshots | judged by Raft | only the entries up to its removal, and up to that list |
 | votes, terms, replies to Raft's messages | judged by Raft | sent |
-| commands, history, requests for signatures | dropped | not sent |
+| commands, history, references, requests for signatures | dropped | not sent |
 | status reports | dropped, if it was removed | without a digest; a removed node gets a notice instead |
 | handovers, signing keys | accepted, since instances need its last signature | sent; they are public |
 | clock, release, cluster id, log reminder | accepted; only the clocks of voters count | sent |

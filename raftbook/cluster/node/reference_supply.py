@@ -12,6 +12,7 @@ from typing import Final, Protocol
 import msgspec
 from structlog import get_logger
 
+from raftbook.basics.tasks import lasting
 from raftbook.cluster.replication.network.messages import (
     REFERENCES_VERSION,
     Message,
@@ -117,7 +118,7 @@ class ReferenceSupply:
         if len(self._answering) >= _MOST_AT_ONCE:
             self._send(peer, ReferencesReply(request.request_id, None))
             return
-        task = asyncio.create_task(self._reply(peer, request))
+        task = lasting(self._reply(peer, request), "references for a peer")
         self._answering.add(task)
         task.add_done_callback(self._answering.discard)
 
@@ -144,11 +145,8 @@ class ReferenceSupply:
 
     def review(self, *, is_unsettled: bool) -> None:
         """Looks after the index every second, for as long as it `is_unsettled`. Call it periodically."""
-        if self._settling is not None and self._settling.done():
-            self._settling.result()
-            self._settling = None
-        if is_unsettled and self._settling is None:
-            self._settling = asyncio.create_task(self._settle(), name="references")
+        if is_unsettled and (self._settling is None or self._settling.done()):
+            self._settling = lasting(self._settle(), "references")
         self.was_whole &= is_unsettled
 
     async def _settle(self) -> None:

@@ -174,16 +174,16 @@ def _may_forget_oldest(state: State, searched_index: int, now: int) -> bool:
     return now > oldest.time + TRANSFERS_KEPT_NS or 0 < state.references.index_of(oldest) <= searched_index
 
 
-def index_to_search(state: State, now: int) -> int | None:
+def index_to_search(state: State) -> int | None:
     """The log index that a node's search should reach, or None if commands need no search. O(1).
 
-    Searches begin when four fifths of the table are younger than 30 days. The last fifth is for commands on their way.
+    Searches begin when four fifths of the table are full. The last fifth is for commands on their way. The age of the
+    references does not matter, since one wrong clock reading can move log time.
     """
-    queue, young = state.references.queue, 4 * state.most_references // 5
-    if state.feature_level < LEDGER_LEVEL or queue is None or len(queue) < young:
+    queue, newest = state.references.queue, 4 * state.most_references // 5
+    if state.feature_level < LEDGER_LEVEL or queue is None or len(queue) < newest:
         return None
-    edge = queue[-young]
-    return None if now > edge.time + TRANSFERS_KEPT_NS else state.references.index_of(edge)
+    return state.references.index_of(queue[-newest])
 
 
 def waive_references(state: State, _command: WaiveReferences) -> None:

@@ -33,14 +33,13 @@ from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.history import SimulatedHistory
 from raftbook.extras.simulator.world.machine import CLUSTER_NAME, Machine
 from raftbook.extras.simulator.world.node import SimulatedNode
-from raftbook.extras.simulator.world.payments import _used_by as used_by
 from raftbook.extras.simulator.world.replay import require
 from raftbook.extras.simulator.world.settings import ClusterSettings, founders_of
 from raftbook.extras.simulator.world.surroundings import Surroundings
 from raftbook.records.history.lookups import FindReferences, KnownReferences
 from raftbook.serving.service.reference_search import prepare_waiver, to_search, with_searches
 from raftbook.vocabulary.commands import Command, Deposit, WaiveReferences
-from raftbook.vocabulary.events import Event, HoldEvent, TransferEvent
+from raftbook.vocabulary.events import Event, HoldEvent, TransferEvent, TransferListEvent
 from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import Number
 
@@ -56,7 +55,7 @@ type Name = tuple[str, str]
 class PaymentChecks(AccidentChecks):
     def __init__(self, cluster: Surroundings[Machine]) -> None:
         super().__init__(cluster)
-        self.used_at: dict[tuple[str, str, bool], list[int]] = {}
+        self.used_at: dict[Name, list[int]] = {}
         """The log indexes at which each reference has counted, in the log that runs now."""
         self.waived_at: dict[Name, int] = {}
         """For each reference that was lost everywhere, the log index before the waiver. It may count once more."""
@@ -73,19 +72,26 @@ class PaymentChecks(AccidentChecks):
         super().entry_applied(node, index, result)
         if index > self._checked_index:
             self._checked_index = index
-            for event in (event for execution in result for event in execution.events):
-                self._check_event(index, event)
+            for execution in result:
+                self._check_payment(index, execution.events)
 
-    def _check_event(self, index: int, event: Event) -> None:
-        if (name := used_by(event)) is not None:
+    def _check_payment(self, index: int, events: tuple[Event, ...]) -> None:
+        event = next((one for one in events if isinstance(one, TransferListEvent)), events[0] if events else None)
+        if isinstance(event, TransferListEvent):
+            name, is_use = (event.account, event.reference), True
+        elif isinstance(event, TransferEvent):
+            name, is_use = (event.list_account or event.account, event.reference), not event.captured
+        elif isinstance(event, HoldEvent):
+            name, is_use = (event.hold.account, event.hold.reference), event.hold.ended_at is None
+        else:
+            return
+        if event.duplicate:
+            require(name in self.used_at, f"a duplicate was never paid: {event}")
+        elif is_use:
             earlier = self.used_at.setdefault(name, [])
-            require(not earlier or earlier[-1] <= self.waived_at.get(name[:2], 0), f"a payment counted twice: {event}")
+            require(not earlier or earlier[-1] <= self.waived_at.get(name, 0), f"a payment counted twice: {event}")
             self.recoveries["a waived payment counts again"] += bool(earlier)
             earlier.append(index)
-        elif isinstance(event, TransferEvent | HoldEvent) and event.duplicate:
-            owner = event.hold if isinstance(event, HoldEvent) else event
-            account = getattr(event, "list_account", None) or owner.account
-            require((account, owner.reference, False) in self.used_at, f"a duplicate was never paid: {event}")
 
 
 class PaymentFaults:
@@ -170,7 +176,7 @@ class PaymentFaults:
     def _require_payments(self, after: str) -> None:
         cluster, used_at = self._cluster, self._checks.used_at
         began_at, probes = cluster.scheduler.now, {node: f"{next(self._probes)}" for node in cluster.running}
-        while waiting := {node: name for node, name in probes.items() if ("probe", name, False) not in used_at}:
+        while waiting := {node: name for node, name in probes.items() if ("probe", name) not in used_at}:
             late = ", ".join(node.machine for node in waiting)
             require(cluster.scheduler.now - began_at < BACK_S, f"{late} takes no payments after: {after}")
             for node, name in waiting.items():
@@ -187,7 +193,7 @@ class PaymentFaults:
 
     def _found_at(self, node: SimulatedNode) -> set[Name] | None:
         """Searches the node's own index for every reference of the log."""
-        names = sorted({name[:2] for name in self._checks.used_at})
+        names = sorted(self._checks.used_at)
         question = FindReferences(node.state.index, names, 0, node.service.log_time_now)
         known = self._call(node, lambda: node.service.references.ask(None, question, KnownReferences, 2.0))
         return None if known is None else {name for name, found in zip(names, known.found, strict=True) if found}
@@ -207,7 +213,7 @@ class PaymentFaults:
             await prepare_waiver(cast("Any", node.service))
             return True
 
-        lost, index = {name[:2] for name in self._checks.used_at}, node.state.index
+        lost, index = {*self._checks.used_at}, node.state.index
         if not self._call(node, prepare):
             self._checks.recoveries["a waiver is refused"] += 1
             return False

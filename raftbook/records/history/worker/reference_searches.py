@@ -9,7 +9,7 @@ import os
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -147,10 +147,9 @@ class ReferenceSearches:
                 return
 
     def unwritten_bytes(self, store: Store) -> int:
-        size_bytes = 0
-        with self._reporting():
-            size_bytes = self._index_of(store).unwritten_bytes()
-        return size_bytes
+        with suppress(IndexFailedError):  # `work` meets it too, and reports it.
+            return self._index_of(store).unwritten_bytes()
+        return 0
 
     def _tell_if_unsettled(self) -> None:
         index = self._index

@@ -131,11 +131,15 @@ class History(TypedDict):
     Everything before log index `kept_from` was removed, to stay within the history's limits. `gaps` are later ranges
     that are missing, and that the node requests from other nodes. From `complete_from` on, nothing is missing. Both
     indexes are 0 if nothing was removed and nothing is missing.
+
+    `missing_references` are the ranges of the last 30 days whose payments the node cannot recognize, unless they are
+    waived. It is null if the node's index of references does not answer.
     """
 
     complete_from: Index
     kept_from: Index
     gaps: list[HistoryGap]
+    missing_references: list[HistoryGap] | None
     checksum: NotRequired[HistoryChecksum | None]
 
 

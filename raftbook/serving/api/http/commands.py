@@ -416,9 +416,10 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "waive_references",
         "History",
-        """Lets payments go on, though no node's history has all those of the last 30 days.
+        """Lets payments go on, though all nodes have lost some references of the last 30 days.
 
-        A repeat of a lost payment then pays again.""",
+        A repeat of a lost payment then pays again. It is refused while a member knows them, or cannot be asked. It
+        covers no later loss.""",
         ("POST", "/v1/history/waive-references"),
         example={},
     ),

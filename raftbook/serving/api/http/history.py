@@ -18,7 +18,7 @@ from raftbook.formats.json.report_text import event_text, order_text
 from raftbook.queries.markets import all_corrected, is_corrected, result_of, was_refunded
 from raftbook.queries.venue import instruments_of
 from raftbook.records.feed.accounts import without_others
-from raftbook.records.history.extent import Extent
+from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.items import Place, decode_hold, decode_payout, ended_order_of, trade_id_of
 from raftbook.records.history.ledger import Line
 from raftbook.records.history.lookups import (
@@ -369,16 +369,22 @@ class HistoryHandlers(Handlers):
         log_index = await settle_read(self._service, query)
         history, first, wait_s = self._reads.history, query["checksum_from"], query["wait_s"]
         extent = await history.ask(FindExtent(), Extent, timeout_s=wait_s)
+        missing = await self._service.missing_references(min(wait_s, 1.0))
         document: Json = {
             "complete_from": extent.complete_from,
             "kept_from": extent.removed_up_to + 1 if extent.removed_up_to else 0,
-            "gaps": [{"first": gap.after + 1, "last": gap.up_to} for gap in extent.gaps],
+            "gaps": _ranges(extent.gaps),
+            "missing_references": None if missing is None else _ranges(missing),
         }
         if first is not None:
             found = await history.ask(FindChecksum(first - 1, query["checksum_to"]), Checksum, timeout_s=wait_s)
             checksum = {"last": found.through, "item_count": found.item_count, "crc32": found.value}
             document["checksum"] = checksum if found.through >= first else None
         return HttpAnswer(document, log_index)
+
+
+def _ranges(spans: tuple[Span, ...]) -> list[Json]:
+    return [{"first": span.after + 1, "last": span.up_to} for span in spans]
 
 
 def _other_history() -> ProblemError:
