@@ -425,7 +425,6 @@ function showAccount(chosen) {
     areBustsOutdated ||= message.type === "snapshot";
     const update = /** @type {OrdersMessage} */ (message);
     const adjustments = update.type === "update" ? (update.adjustments ?? []) : [];
-    if (message.type === "snapshot" || adjustments.length > 0) loadLedger(shown, chosen, message.sequence);
     if (message.type === "snapshot" || adjustments.length > 0) loadPayouts(message.sequence);
     if (adjustments.length > 0) tellAdjustment(adjustments[0]);
     loadEnded();
@@ -449,11 +448,12 @@ async function loadFills(shown, of) {
     shown.pastProblem = refusalOf(error);
   });
   if (answer) shown.addPast(answer.document);
+  if (answer?.document.some((fill) => fill.corrected && !shown.explanations.has(fill.trade_id))) loadLedger(shown, of, answer.logIndex);
   ordersChanged();
 }
 
 /**
- * The latest lines of the ledger, for the explanations of busted trades.
+ * The latest lines of the ledger, for the explanations of earlier busts. The feed has those of later ones.
  * @param {OwnOrders} shown @param {string} of @param {number} index
  */
 async function loadLedger(shown, of, index) {

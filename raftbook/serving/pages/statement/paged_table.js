@@ -5,11 +5,10 @@ import { inWords } from "../basics/reasons.js";
 import { button, LOADING, Table } from "../basics/table.js";
 import { isFinal } from "../connection/api.js";
 
-const PAGE_ROWS = 50;
-
 /** @template Item */
 export class PagedTable {
   node;
+  pageRows = 50;
   /** Null until the page has loaded. @type {Item[] | null} */
   items = null;
   /** Whether this is the last page, and the node's history lacks what came before it. */
@@ -99,10 +98,10 @@ export class PagedTable {
     const items = [];
     let [next, isComplete] = [this.#cursors.at(-1) ?? null, true];
     do {
-      const answer = await this.#api.get(`${target}&limit=${PAGE_ROWS - items.length}&at_least=${atLeast}${next === null ? "" : `&cursor=${encodeURIComponent(next)}`}`);
+      const answer = await this.#api.get(`${target}&limit=${this.pageRows - items.length}&at_least=${atLeast}${next === null ? "" : `&cursor=${encodeURIComponent(next)}`}`);
       items.push(.../** @type {Item[]} */ (answer.document));
       [next, isComplete] = [answer.nextCursor, answer.completeFrom === 0];
-    } while (next !== null && items.length < PAGE_ROWS && target === this.#target);
+    } while (next !== null && items.length < this.pageRows && target === this.#target);
     return { items, next, lacksRest: next === null && !isComplete };
   }
 

@@ -13,6 +13,8 @@ import { PagedTable } from "./paged_table.js";
 
 /** Lines can cancel each other out, so they are read this often even while the balances stay the same. */
 const LINES_INTERVAL_MS = 10_000;
+/** The movements stand below the holds, and must stay within reach. */
+const HOLDS_SHOWN = 10;
 const TURNS = /** @type {[string, string]} */ (["Back", "More"]);
 
 /** `market` is the name of the line's instrument. @type {Record<V1.LedgerLine["cause"], (line: V1.LedgerLine, market: string) => string>} */
@@ -74,6 +76,7 @@ export class Statement {
     /** @param {Column<V1.Hold>} party @returns {PagedTable<V1.Hold>} */
     const holds = (party) => new PagedTable(api, { columns: [reference, amount, party, since, expiry], key: keyOfHold, actions: ofHold, empty: "No more holds." }, TURNS, () => showParts());
     [this.#own, this.#incoming] = [holds(payee), holds(owner)];
+    this.#own.pageRows = this.#incoming.pageRows = HOLDS_SHOWN;
     this.#lines = /** @type {PagedTable<V1.LedgerLine>} */ (new PagedTable(api, {
       columns: [
         { title: "Date", cell: ({ timestamp }) => showMoment(timestamp) },
