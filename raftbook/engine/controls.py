@@ -45,6 +45,7 @@ def cancel_due_accounts(state: State, time: int) -> None:
         account = times[0][1]
         _cancel_orders(state, account, Reason.CANCEL_AFTER)
         _change(state, state.account_record(account)._replace(cancel_at=None))
+        state.writer.note_long_work()
 
 
 def _cancel_orders(state: State, account: str, reason: Reason) -> None:

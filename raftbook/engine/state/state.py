@@ -275,6 +275,7 @@ class State:
         if self._level.number < ESCROW_LEVEL <= level:
             for hold in self.open_holds.records():
                 self.open_holds.change(hold, hold.with_present_terms())
+                self.writer.note_long_work()
         self._level.number = level
         if level > 1:
             self.registry.closed.share()

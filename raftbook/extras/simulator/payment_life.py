@@ -170,6 +170,8 @@ class PaymentFaults:
             if places := to_search(service, commands):
                 searched = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
                 commands = [searched.get(at, command) for at, command in enumerate(commands)]
+                found = any(getattr(one, "found_terms", None) for one in commands)
+                self._checks.recoveries["a search finds a repeated payment"] += found
                 self._checks.recoveries["a peer searches for a node"] += service.references.is_failing
             hand_in(node, commands)
 

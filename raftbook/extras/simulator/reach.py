@@ -25,8 +25,6 @@ RECOVERIES: Final = (
     "a client gets the answer to a copy",
     "a copy gets the first report",
     *(f"a copy is answered with {reason}" for reason in (TOO_EARLY, TOO_LATE, PASSED, REFUSED_AT_ADMISSION)),
-    "a history knows a repeated payment",
-    "a payment is put off with not_caught_up",
     "an instrument is archived",
     "an instance takes books",
     "an instance follows the tape",

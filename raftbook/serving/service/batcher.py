@@ -124,7 +124,7 @@ async def _submit_together(
     until = await _wait_to_enter(service, caller, wait_s, follows_batches=not is_whole)
     if WaiveReferences in map(type, commands):
         commands = [await _with_waiver_prepared(service, caller, command, stamp) for command in commands]
-        caller.check_current()
+        until = await _wait_to_enter(service, caller, wait_s)  # Asking the members does not use up the wait.
     if places := to_search(service, commands):
         searched = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
         commands = [searched.get(at, command) for at, command in enumerate(commands)]

@@ -19,6 +19,7 @@ FAULTS = ("hang a history", "lose a history", "lose all histories", "stale pages
 def test_no_payment_counts_twice_unless_it_was_waived_and_payments_go_on(fault):
     outcome = live_with_payments(1, steps=10, focus=Focus(3, faults=(fault,)))
     assert outcome.faults == {fault: 1}
+    assert outcome.recoveries["a search finds a repeated payment"] > 0
     assert ("a waiver is accepted" in outcome.recoveries) == (fault == "lose all histories")
 
 

@@ -409,11 +409,13 @@ def test_an_index_of_the_earlier_release_opens_whole_and_its_waiver_stays_in_for
         head = [file._head.bucket_count, file.size_bytes, msgspec.msgpack.encode(msgspec.msgpack.decode(file.note)[:4])]
         file._write(-1, msgspec.msgpack.encode(head))
         file._connection.execute("DELETE FROM buckets WHERE number < -1")
+    with closing(Store(node.folder / "history", is_durable=False)) as node.store:
+        log.pay(5)  # The index has not met this gap yet.
+        log.pay(15, node)
     node.start()
-    log.pay(20, node)
     for _ in range(2):
-        assert node.search(waived_index=34)[0] == 30
-        assert node.search(waived_index=35) == (85, numbers(1, 30) + numbers(36, 85))
+        assert [node.search(waived_index=index)[0] for index in (34, 35)] == [30, 65]
+        assert node.search(waived_index=70) == (85, numbers(1, 30) + numbers(36, 65) + numbers(71, 85))
         node.restart()
 
 

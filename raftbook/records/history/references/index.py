@@ -51,6 +51,7 @@ from raftbook.records.history.references.note import (
     decode_note,
     earlier_waivers,
     encode_note,
+    is_of_earlier_release,
     keep_from,
     key_of,
     newest_days,
@@ -89,6 +90,8 @@ class ReferenceIndex:
     ) -> None:
         """`waivers` are those of an index that this one replaces."""
         self.store, self._path, self._random_bytes, self._is_durable = store, path, random_bytes, is_durable
+        self._coverage: Coverage
+        self._stored: Note
         self._open()
         if not self._file.note:
             # A history that has gaps and no index is from release 0.15.0, which wrote that file only when it had to.
@@ -99,6 +102,10 @@ class ReferenceIndex:
             except IndexFailedError:
                 self.close()
                 raise
+        elif is_of_earlier_release(self._file.note):  # Its waiver also covered the holes that it had yet to note.
+            waivers = earlier_waivers(hole.span for hole in self.coverage.holes)
+            self._coverage = self._written = replace(self._coverage, waivers=waivers)
+            self._stored, self._must_write = replace(self._stored, coverage=self._coverage), True
         self._is_confirmed = False
         self._unproven = self._stored.proof
         """The file's proof, until the history or the log has shown that the file belongs to this log."""
@@ -109,6 +116,7 @@ class ReferenceIndex:
         self._file = Buckets(self._path, is_durable=self._is_durable)
         self._stored = decode_note(self._file.note) if self._file.note else Note(self._random_bytes(16))
         self._coverage, self._days = self._stored.coverage, self._stored.days
+        self.is_open = True
         self._file_id = int.from_bytes(self._random_bytes(7))
         self._waiting: dict[bytes, bytes] = {}
         """The entries that were read, and are not in the file yet, by their keys."""
@@ -396,6 +404,7 @@ class ReferenceIndex:
     def _replace_file(self, path: Path) -> None:
         assert self._path is not None
         self._file.close()
+        self.is_open = False
         try:
             delete_file(self._path, ("-wal", "-shm"))
             path.replace(self._path)

@@ -77,6 +77,10 @@ def encode_note(note: Note) -> bytes:
     return msgspec.msgpack.encode(_Stored(note.salt, note.coverage.through, earlier, note.witness, note))
 
 
+def is_of_earlier_release(data: bytes) -> bool:
+    return msgspec.msgpack.decode(data, type=_Stored).note is None
+
+
 def decode_note(data: bytes) -> Note:
     stored = msgspec.msgpack.decode(data, type=_Stored)
     if stored.note is not None:

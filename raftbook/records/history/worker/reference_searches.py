@@ -211,7 +211,8 @@ class ReferenceSearches:
     def _rescue(self, index: ReferenceIndex) -> bool:
         """Writes the file anew if another program has deleted or replaced it. The open file still has everything."""
         inode = self._path.stat().st_ino if self._path.exists() else -1
-        self._inode = self._inode or inode
+        if not self._inode and inode > 0:
+            self._inode = inode  # A merge has replaced the file.
         if inode == self._inode or not self._may_write or self._draft is not None:
             return False
         draft = Draft(self._folder / _DRAFT_NAME, index.blank_note(), is_durable=self._is_durable)
@@ -256,4 +257,6 @@ class ReferenceSearches:
         except IndexFailedError as error:
             self._failed_at = self._clock()
             self._discard_draft()
+            if self._index is not None and not self._index.is_open:
+                self.close()
             self._report(self._set_aside(error) if isinstance(error, UnfitIndexError) else str(error))
