@@ -32,7 +32,7 @@ from raftbook.vocabulary.commands import (
     Settle,
 )
 from raftbook.vocabulary.fields import Amount, Word
-from raftbook.vocabulary.records import AccountRecord, HoldRecord, Instrument
+from raftbook.vocabulary.records import AccountRecord, HoldRecord, Instrument, Leg
 from raftbook.vocabulary.snapshot_rows import OrderRow
 from raftbook.vocabulary.types import (
     FEE_DECIMALS,
@@ -159,9 +159,8 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
         return view
     view = view._replace(accounts=[await client.account(account, ended=0) for account in sorted(accounts)])
     is_about_money = any(hasattr(part, "asset") or getattr(part, "quote_asset", None) for part in parts)
-    with_holds = {
-        one.account for one in parts if isinstance(one, Hold | Capture | Release) or getattr(one, "hold", None)
-    }
+    with_holds = {one.account for one in commands if isinstance(one, Hold | Capture | Release)}
+    with_holds |= {leg.account for leg in parts if isinstance(leg, Leg) and leg.hold is not None}
     if view.feature_level >= LEDGER_LEVEL:
         view = view._replace(holds=[hold for name in sorted(with_holds) for hold in await client.holds(account=name)])
     if not is_about_money and not with_holds and not any("quote_asset" in instrument for instrument in instruments):

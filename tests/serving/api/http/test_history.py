@@ -170,11 +170,11 @@ async def test_a_ledger_ends_with_the_balance_and_fees_name_their_asset(venue, a
 
     lines = await pages(alice, "/v1/ledger", limit=2, sort="oldest")
     assert told(lines) == [
-        "alice USD 1000.00 1000.00 deposit w1",
+        "alice USD 1000.00 1000.00 deposit w1 alice",
         "alice COIN 5 5 trade 1 SPOT 2",
         "alice USD -500.00 500.00 trade 1 SPOT 2",
         "alice USD -0.50 499.50 fee 1 SPOT 2",
-        "alice USD 1.50 501.00 transfer gift bob",
+        "alice USD 1.50 501.00 transfer gift bob bob",
     ]
     assert (await alice.get("/v1/balances?asset=USD")).json()[0]["balance"] == "501.00"
     period = {"from_time": lines[1]["timestamp"], "to_time": lines[4]["timestamp"]}
