@@ -107,10 +107,11 @@ class HistoryRows(TypedDict):
 
     `corrected_trades` has the ids of the trades that are taken back in this range. `corrected_prices` has the current
     result of each contract whose settlement is corrected in it. If the request has no cursor, or meets a gap, both
-    fields have all corrections so far.
+    fields have all corrections so far. A program that does not know the `feature_level` may miss some kinds of rows.
     """
 
     cursor: str
+    feature_level: Index
     accounts: NotRequired[list[Account]]
     timestamp: NotRequired[Time]
     resumes_at: NotRequired[Index]

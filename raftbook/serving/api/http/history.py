@@ -16,7 +16,7 @@ from raftbook.formats.json.answers import PositionSettled, TransferDone
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
 from raftbook.queries.markets import all_corrected, is_corrected, result_of, was_refunded
-from raftbook.queries.venue import instruments_of
+from raftbook.queries.venue import feature_level_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.items import Place, decode_hold, decode_payout, ended_order_of, trade_id_of
@@ -349,6 +349,7 @@ class HistoryHandlers(Handlers):
         given = {"accounts": accounts, "timestamp": stretch.timestamp, "resumes_at": stretch.resumes_at}
         document: Json = {
             "cursor": "-".join(map(str, (*stretch.cursor, *stretch.last))),
+            "feature_level": feature_level_of(reads.state),
             **{name: value for name, value in given.items() if value is not None},
             **{what: Items(stretch.found.get(what, []), write) for what, write in writers.items()},
             "ledger": Items(stretch.lines, _ledger_line),
