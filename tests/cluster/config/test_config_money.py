@@ -56,7 +56,7 @@ def test_assets_are_added_before_the_instruments_and_deposits_after():
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        (INSTRUMENT, "[[instruments]] no. 1: add the asset BTC first; correct it there"),
+        (INSTRUMENT, "[[instruments]] no. 1: no asset is named BTC"),
         (ASSETS + INSTRUMENT.replace("USDT", "BTC"), "[[instruments]] no. 1: "),
         (
             ASSETS + INSTRUMENT.replace('lot_size = "0.01"', 'lot_size = "0.001"'),
@@ -71,7 +71,7 @@ def test_assets_are_added_before_the_instruments_and_deposits_after():
             '[[assets]]\nasset = "B T"\ndecimals = 8\n',
             "asset: 'B T' is not a valid asset; expected",
         ),
-        (DEPOSIT, "[[deposits]] no. 1: add the asset USDT first"),
+        (DEPOSIT, "[[deposits]] no. 1: no asset is named USDT"),
         (ASSETS + DEPOSIT.replace("100000", "0.00001"), "[[deposits]] no. 1: USDT has 4 decimals"),
         (ASSETS + DEPOSIT.replace("100000", "many"), "amount: 'many' is not a decimal number"),
         (ASSETS + DEPOSIT.replace("100000", "0"), '[[deposits]] no. 1: amount: "0" is not above zero'),
