@@ -85,10 +85,12 @@ class MarketView(NamedTuple):
     positions: Sequence[Mapping[str, Any]] = ()
     limits: Sequence[Mapping[str, Any]] = ()
     holds: Sequence[Mapping[str, Any]] = ()
+    first_index: int = 0
+    """The node's log index when the instruments were read."""
 
     @property
     def log_index(self) -> int:
-        return min((int(book["log_index"]) for book in self.books.values()), default=0)
+        return min((int(book["log_index"]) for book in self.books.values()), default=self.first_index)
 
 
 def _of_one_shard(
@@ -125,6 +127,7 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     for account in sorted(accounts):
         orders += await client.orders(account=account, status="all")
     instruments: Sequence[Mapping[str, Any]] = await client.instruments()
+    first_index = client.log_index
     others = sorted(_named_symbols(commands, orders) - {one["symbol"] for one in instruments})
     ended = [one for symbol in others if (one := await instrument_named(client, symbol)) is not None]
     instruments = [*instruments, *ended]
@@ -145,6 +148,7 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
         books,
         last_prices,
         [order for order in orders if order["symbol"] in known],
+        first_index=first_index,
         feature_level=min(NEWEST_LEVEL, cluster.get("feature_level", 1)),
         unsized_exits={
             (order.account, order.client_order_id)

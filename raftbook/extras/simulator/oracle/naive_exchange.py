@@ -173,6 +173,7 @@ class NaiveExchange(FundedRecords):
         return min((max(time, self.time) for time in times if time is not None), default=None)
 
     def _go_to(self, time: int) -> None:
+        self.entry_time = time
         over = sorted([refusal for refusal in self._refusals if refusal[2] < time], key=lambda refusal: refusal[2])
         for refusal in over[: self.work_limits.command_events if self.feature_level >= 5 else None]:
             self._refusals.remove(refusal)

@@ -337,7 +337,8 @@ class NaiveRecords(ABC):
         self.closed_orders_kept = closed_orders_kept
         self.feature_level = feature_level
         self.log_index = 0
-        self.time = 0
+        self.time = self.entry_time = 0
+        """`time` is earlier than that of the entry while a step of a schedule is made up for."""
         self.is_first_run = False
         self.books: dict[str, NaiveBook] = {}
         self.orders: list[NaiveOrder] = []
@@ -438,7 +439,7 @@ class NaiveRecords(ABC):
 
     def _enter_table(self, order: NaiveOrder) -> None:
         account = order.command.account
-        self.table[order] = self.time
+        self.table[order] = self.entry_time
         self._count_anew(account)
         in_queue = sum(other.command.account == account for other in self.closed)
         while (own := self._in_table(account)) and len(own) + in_queue > min(100, 10 * self.closed_orders_kept):

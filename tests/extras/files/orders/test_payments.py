@@ -104,7 +104,7 @@ def test_a_file_is_paid_once_and_its_export_is_refused(tmp_path):
     file.write_text("account,asset,amount,reference\n" + "".join(f'm{n},EUR,"1,500",opening\n' for n in range(9)))
     with served_node({"op": "add_asset", "asset": "EUR", "decimals": 2}) as url:
         tried = run("submit", "--file", file, "--op", "deposit", "--dry-run").stderr
-        assert tried.count("warning") == 1
+        assert (tried.count("warning"), "log index 0" in tried) == (1, False)
         assert "9 accepted" in run("submit", "--file", file, "--op", "deposit").stderr
         assert "9 duplicate" in run("submit", "--file", file, "--op", "deposit").stderr
         assert run("balances", "-o", "csv").stdout.count(",1500.00,0.00") == 9
