@@ -415,6 +415,6 @@ ROSTER_COLUMN: Final = (
 ROSTER_ENCODING: Final = "The encoding of a roster that is not Unicode, such as cp1252 or cp1250."
 
 
-def or_unset(account: str | None) -> str | UnsetType:
-    """Returns an optional `--account` as the client takes it. The client refuses None."""
-    return UNSET if account is None else account
+def or_unset[T](value: T | None) -> T | UnsetType:
+    """Returns an optional value, such as `--account`, as the client takes it. The client refuses None."""
+    return UNSET if value is None else value

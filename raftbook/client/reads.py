@@ -85,6 +85,7 @@ ORDERS_PER_PAGE: Final = 10_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """The most rows that a node returns for each side of a book, by market data level."""
 DRY_RUN_WAIT_S: Final = 120.0
+PAST_BALANCES_WAIT_S: Final = 60.0
 DRY_RUN_ROWS: Final = 1_000_000
 _ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "ledger": "LedgerLine", "holds": "Hold"}
 
@@ -560,10 +561,24 @@ class Reads(Connected):
         return documents_of(await self._connection.read("/v1/assets", read), "Asset")
 
     async def balances(
-        self, *, account: AccountLike = UNSET, asset: str | None = None, **read: Unpack[ReadOptions]
+        self,
+        *,
+        account: AccountLike = UNSET,
+        asset: str | None = None,
+        before: TimeLike | UnsetType = UNSET,
+        **read: Unpack[ReadOptions],
     ) -> Table[Balance]:
-        """Returns what accounts have of each asset, sorted by account and asset."""
-        return documents_of(await self._ask("/v1/balances", account, asset=asset)(read), "Balance")
+        """Returns what accounts have of each asset, sorted by account and asset.
+
+        With `before`, a time as in `fills`, it returns what they had just before it. These rows have only `account`,
+        `asset` and `balance`. If the node's history cannot tell, it raises ProblemError with the code `not_held`.
+        """
+        if before is UNSET:
+            return documents_of(await self._ask("/v1/balances", account, asset=asset)(read), "Balance")
+        filters = given(account=self._connection.account(account), asset=asset, wait_s=str(PAST_BALANCES_WAIT_S))
+        filters |= {**times(before=before), **freshness(read)}
+        answer = await self._connection.get("/v1/past-balances", filters, wait_s=PAST_BALANCES_WAIT_S)
+        return documents_of(answer, "PastBalance")
 
     async def ranking(
         self,

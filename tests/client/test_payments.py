@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 
 import raftbook
 from cli.main import app
-from raftbook.errors import InvalidCommandError
+from raftbook.errors import InvalidCommandError, ProblemError
 from tests.cli.served_node import served_node
 
 FRIDAY = datetime(2099, 1, 2, tzinfo=UTC)
@@ -99,11 +99,11 @@ def test_the_command_line_says_what_has_moved(tmp_path):
         assert "3 accepted, 2 duplicate" in run("submit", "--file", str(file))
 
 
-def pay_out_of_the_guide():
+def of_the_guide(name):
     blocks = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "docs/money.md").read_text(), re.DOTALL)
     names = {"raftbook": raftbook}
-    exec(next(block for block in blocks if "def pay_out" in block), names)
-    return names["pay_out"]
+    exec(next(block for block in blocks if f"def {name}" in block), names)
+    return names[name]
 
 
 @pytest.mark.parametrize(
@@ -118,11 +118,42 @@ def test_the_escrow_of_the_guide_pays_once(venue, fee, status, paid):
     raftbook.accepted(venue.transfer_list(7, [later], reference="dispute"))
     venue.set_account_status(8, status)
     for _ in range(2):
-        pay_out_of_the_guide()(venue, deal, 7, 8, fee)
+        of_the_guide("pay_out")(venue, deal, 7, 8, fee)
     assert [one["balance"] for one in venue.balances(account=8)] == [paid]
     payment = venue.payment(account=8, owner=7, reference=deal)
     assert (payment["status"], payment["hold"]["expires_at"]) == ("captured", later["expire_time"].timestamp() * 10**9)
     assert payment["transfers"] == venue.transfers(account=8, owner=7, reference=deal) != []
+
+
+def test_the_statement_of_the_guide_adds_up_for_an_account_that_is_empty_today(venue):
+    venue.add_asset("EUR", 2)
+    moves = (venue.deposit, 100), (venue.withdraw, "30.50"), (venue.deposit, 1), (venue.withdraw, "70.50")
+    times = []
+    for move, amount in moves:
+        times.append(move("ann", "EUR", amount, reference=len(times))["events"][0]["timestamp"])
+        if isinstance(venue, raftbook.MemoryExchange):
+            venue.advance(1)
+    opening, lines, closing = of_the_guide("statement")(venue, "ann", times[1], times[3])
+    assert opening == [{"account": "ann", "asset": "EUR", "balance": "100.00"}]
+    assert [line["amount"] for line in lines] == ["-30.50", "1.00"]
+    assert [one["balance"] for one in closing] == [lines[-1]["balance"]] == ["70.50"]
+    assert venue.balances(before=times[3], asset="EUR") == closing
+    assert venue.balances(before=times[0], asset="EUR") == venue.balances(asset="EUR") == []
+    for wrong, words in ((FRIDAY, "is in the future"), (None, "before: missing")):
+        with pytest.raises(ProblemError, match=words):
+            venue.balances(before=wrong)
+
+
+def test_the_command_line_shows_the_balances_before_a_time():
+    def run(*arguments):
+        return CliRunner().invoke(app, [*arguments, "--url", url]).stdout
+
+    with served_node(*GAME) as url:
+        paid_at = json.loads(run("withdraw", "3", "ORE", "--account", "7"))["events"][0]["timestamp"]
+        rows = run("balances", "--before", str(paid_at), "-o", "csv").splitlines()
+        assert rows == ["account,asset,balance", "7,GOLD,100", "7,ORE,3"]
+        table = run("balances", "--before", str(paid_at + 1), "-o", "table")
+        assert re.findall(r"\w+", table) == ["account", "asset", "balance", "7", "GOLD", "100"]
 
 
 def test_the_command_line_pays_a_hold_in_parts_and_finds_them(tmp_path):

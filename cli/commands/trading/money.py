@@ -48,6 +48,12 @@ def balances(
     *,
     account: str | None = options.text("--account", "ACCOUNT", "Only balances of this account."),
     asset: str | None = options.text("--asset", "ASSET", "Only balances in this asset."),
+    before: int | None = options.text(
+        "--before",
+        "TIME",
+        "The balances just before this time, such as 2026-11-30T16:00:00Z or 2026-12-01 (UTC).",
+        parser=options.bound,
+    ),
     read: options.Read,
     access: Access,
     output: options.OutputOrCsv = None,
@@ -56,11 +62,16 @@ def balances(
     found = talk(
         access,
         lambda client: of_account(
-            client, account, client.balances(account=options.or_unset(account), asset=asset, **read._asdict())
+            client,
+            account,
+            client.balances(
+                account=options.or_unset(account), asset=asset, before=options.or_unset(before), **read._asdict()
+            ),
         ),
     )
-    table = partial(FittingTable, "balances", BALANCES)
-    print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS))
+    count = None if before is None else 3  # The history does not tell what was held.
+    table = partial(FittingTable, "balances", BALANCES[:count])
+    print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS[:count]))
 
 
 @app.command()

@@ -73,7 +73,7 @@ def dry_run_file(file: str, options: FileOptions, *, access: Access, output: Out
         for warning in outcome.get("warning", "").splitlines():
             warned.setdefault(warning, []).append(outcome["line"])
     for warning, numbers in warned.items():
-        tell(f"{lines_named(numbers)}: warning: {warning}")
+        tell(f"warning: {lines_named(numbers)}: {warning}")
     outcomes = ", ".join(f"{count:,} {words}" for words, count in sorted(counts.items())) or "no commands"
     tell(f"{outcomes}; nothing was submitted; {caveat}")
     if counts["would be rejected"] or (counts[_REPEATED] and count is not None and not options.resume):

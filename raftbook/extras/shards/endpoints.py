@@ -52,6 +52,7 @@ from raftbook.serving.api.venue.holds import HoldHandlers
 from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import NeedHandlers
 from raftbook.serving.api.venue.pages import joined_pages
+from raftbook.serving.api.venue.past_balances import PastBalanceHandlers
 from raftbook.serving.api.venue.payments import PaymentHandlers
 from raftbook.serving.server.formats.problems import STALE_HEADER, malformed
 
@@ -90,6 +91,7 @@ class ShardHandlers(ForwardingHandlers):
             (self._of_symbol, (), (market.book, market.trades, market.candles, market.list_candles)),
             (self._of_shard, (_SHARD,), (history.list_fills, history.list_trades, history.list_transfers)),
             (self._of_shard, (_SHARD,), (history.list_ledger, history.list_settlements, PaymentHandlers.get_payment)),
+            (self._list, (), (PastBalanceHandlers.list_past_balances,)),
             (self._list, (), (market.list_instruments, AccountHandlers.list_assets, AccountHandlers.list_balances)),
             (self._of_symbol, (), (InstrumentHandlers.get_schedule, InstrumentHandlers.payout)),
             (self._list, (), (HoldingHandlers.money, market.list_needs, AccountHandlers.list_fee_accounts)),

@@ -16,7 +16,7 @@ from raftbook.market_data.candles import Candle
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import Place
 from raftbook.records.history.ledger import Holdings, Line
-from raftbook.vocabulary.records import HoldRecord
+from raftbook.vocabulary.records import AssetRecord, HoldRecord
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number
 
 Cursor = tuple[int, int]
@@ -67,11 +67,19 @@ class FindLedger(Struct, frozen=True, array_like=True, tag="ledger"):
 
 
 class FindBalances(Struct, frozen=True, array_like=True, tag="balances"):
-    """A query for an account's balances just before the time `before`. `holdings` must be from that time or later."""
+    """A query for the balances of `accounts` (None: all) in `asset` (None: all) just before the time `before`.
 
-    account: str
+    `balances` are those at log index `index`, which must be from that time or later. Each is the encoded list of an
+    account's BalanceRecords, so that neither process handles all of them in one step.
+    """
+
+    accounts: tuple[str, ...] | None
+    asset: str | None
     before: int
-    holdings: Holdings
+    index: int
+    balances: list[bytes]
+    has_fee_account: bool
+    assets: dict[str, AssetRecord]
 
 
 class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
@@ -356,10 +364,16 @@ class Stretch(Struct, frozen=True, array_like=True):
     corrected_trades: list[int] = []
 
 
-class Balances(Struct, frozen=True, array_like=True):
-    """The non-zero balances by asset, or None if the history cannot compute them."""
+class PastBalance(Struct, frozen=True, array_like=True, gc=False):
+    account: str
+    asset: str
+    balance: Number
 
-    balances: dict[str, Number] | None
+
+class Balances(Struct, frozen=True, array_like=True):
+    """Each encoded PastBalance that is not zero, by account and asset. None if the history cannot compute them."""
+
+    rows: list[bytes] | None
 
 
 class Room(Struct, frozen=True, array_like=True):

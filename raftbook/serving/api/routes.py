@@ -45,6 +45,7 @@ from raftbook.serving.api.venue.holdings import HoldingHandlers
 from raftbook.serving.api.venue.holds import HoldHandlers
 from raftbook.serving.api.venue.instruments import InstrumentHandlers
 from raftbook.serving.api.venue.needs import CONDITION_PATH, NeedHandlers
+from raftbook.serving.api.venue.past_balances import PastBalanceHandlers
 from raftbook.serving.api.venue.payments import PaymentHandlers
 from raftbook.serving.api.venue.ranking import RankingHandlers
 from raftbook.serving.server.entrance import Interface
@@ -94,7 +95,9 @@ def api_of_node(
         needs=needs.own_needs,
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
-    readers = [kind(service) for kind in (*kinds, HoldHandlers, PaymentHandlers, AdjustmentHandlers)]
+    readers = [
+        kind(service) for kind in (*kinds, HoldHandlers, PaymentHandlers, PastBalanceHandlers, AdjustmentHandlers)
+    ]
     relay = Relay(
         service, node_service, VoterHandlers(service, node_service), tape, ReceiptHandlers(service, node_service)
     )

@@ -161,7 +161,7 @@ async def changes_of(reads: Reads, order_ids: Sequence[int]) -> dict[int, list[C
 def holdings_of(reads: Reads, account: str, asset: str | None = None) -> Holdings:
     """Returns an account's current holdings, from which the history computes earlier balances."""
     state = reads.state
-    return Holdings(state.index, balances_of(state, account, asset), account in fee_accounts_of(state), {})
+    return Holdings(state.index, balances_of(state, account, asset), account in fee_accounts_of(state))
 
 
 async def last_change(reads: Reads, account: str) -> int:

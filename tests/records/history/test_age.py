@@ -185,7 +185,7 @@ def test_a_ledger_with_few_blocks_in_a_section_loads_only_the_terms_that_it_read
     monkeypatch.setattr(ledger, "terms_in", lambda *_: pytest.fail("it loads the terms of a whole section"))
     count, asked = 9 * 2 * sections.BLOCKS_PER_SECTION + 5, []
     with closing(products(tmp_path / "a", count, asked)) as store:
-        question = FindLedger("a", asset, Holdings(count, [], False, {}), Find("transfers", 3))
+        question = FindLedger("a", asset, Holdings(count, [], False), Find("transfers", 3))
         assert answered(store, question).lines[0].symbol == "P1"
     assert len(asked) < count / 2
 
@@ -201,7 +201,7 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
                 reader.connection.row_factory = lambda _, row: sizes.append(len(repr(row))) or row
                 for account, newest_first in (("a", True), ("a", False), ("fees", True), ("fees", False)):
                     page = Find("transfers", 3, newest_first=newest_first)
-                    question = FindLedger(account, "USD", Holdings(count, [], account == "fees", WHOLE), page)
+                    question = FindLedger(account, "USD", Holdings(count, [], account == "fees"), page)
                     assert answer_of(reader, question).lines[0].symbol == f"P{count if newest_first else 1}"
                 assert all(answer_of(reader, question).row for question in (FindFees(), FindCameIn(count)))
             lookups = len(asked)

@@ -9,11 +9,11 @@ from random import Random
 import msgspec
 import pytest
 
-from raftbook.records.history import ledger, sections
+from raftbook.records.history import past_amounts, sections
 from raftbook.records.history import store as store_module
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
-from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines
+from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines, PastBalance
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
 from raftbook.records.history.store import Store
@@ -41,7 +41,7 @@ def deep_tree(monkeypatch):
 
 def holdings_of(played: Played, account: str, index: int) -> Holdings:
     balances = [one for one in played.balances[index] if one.account == account]
-    return Holdings(index, balances, account in played.exchange.catalog.fee_accounts, played.exchange.assets)
+    return Holdings(index, balances, account in played.exchange.catalog.fee_accounts)
 
 
 def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[Line]:
@@ -148,19 +148,25 @@ def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_i
     for life in range(lives):
         with closing(live(tmp_path / str(life), played, numbers)) as store:
             holes = [(after, up_to) for after, up_to in ((0, store.extent.removed_up_to), *store.extent.gaps) if up_to]
-            for account in ACCOUNTS * 4:
+            for accounts in [*((name,) for name in ACCOUNTS), tuple(ACCOUNTS[:2]), None] * 4:
                 index = max(1, store.index - numbers.choice((0, 0, 7)))  # The history may be ahead of the question.
                 before = played.told[numbers.randint(1, index)].timestamp - numbers.randint(0, 1)
-                question = encode_plain(FindBalances(account, before, holdings_of(played, account, index)))
+                names, asset = accounts or ACCOUNTS, numbers.choice((None, None, *ASSETS))
+                now = [holdings_of(played, name, index) for name in names]
+                encoded = [encode_plain([one for one in held.balances if asset in (None, one.asset)]) for held in now]
+                has_fees, assets = any(one.is_fee_account for one in now), played.exchange.assets
+                question = encode_plain(FindBalances(accounts, asset, before, index, encoded, has_fees, assets))
                 answer = encode_plain(answered(store, msgspec.msgpack.decode(question, type=FindBalances)))
-                found = msgspec.msgpack.decode(answer, type=Balances).balances
-                last = {line.change.asset: line.balance for line in true[account] if line.place.timestamp < before}
+                rows = msgspec.msgpack.decode(answer, type=Balances).rows
+                found = rows and [msgspec.msgpack.decode(row, type=PastBalance) for row in rows]
+                lines = [line for name in names for line in true[name] if asset in (None, line.change.asset)]
+                last = {line.change[:2]: line.balance for line in lines if line.place.timestamp < before}
                 earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
                 later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
                 is_whole_before = all(later <= after for after, _ in holes)
                 is_whole_after = all(up_to < earlier for _, up_to in holes)
-                expected = {asset: balance for asset, balance in last.items() if balance.mantissa}
-                assert found == (expected if is_whole_before or is_whole_after else None), (life, account, holes)
+                expected = [PastBalance(*name, last[name]) for name in sorted(last) if last[name].mantissa]
+                assert found == (expected if is_whole_before or is_whole_after else None), (life, accounts, holes)
 
 
 @pytest.mark.campaign
@@ -198,7 +204,7 @@ def test_a_duplicated_deposit_makes_the_ledger_balances_of_its_asset_unknown(tmp
 
 
 def test_converting_an_old_format_file_fills_in_missing_ledger_balances(tmp_path, monkeypatch):
-    monkeypatch.setattr(ledger, "MOST_LARGE_BLOCKS", 2)
+    monkeypatch.setattr(past_amounts, "MOST_LARGE_BLOCKS", 2)
     played, path = money_market(), tmp_path / "history.sqlite"
     write_earlier_file(path, played.items(60), 60, items_per_block=10)
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
@@ -218,7 +224,7 @@ def test_a_ledger_line_keeps_its_precision_when_the_decimals_of_its_asset_change
         for index, (op, amount) in enumerate(moves, 1)
     ]
     most = Number(MAX_INTEGER, 0)
-    holdings = Holdings(3, [BalanceRecord("a", "X", most, most, most, most)], False, {"X": AssetRecord("X", 0)})
+    holdings = Holdings(3, [BalanceRecord("a", "X", most, most, most, most)], False)
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         store.add(3, items)
         assert [line.balance for line in lines_of(store, "a", holdings)] == [(15, 1), (0, 1), most]
@@ -246,7 +252,7 @@ def long_history(path, trade_count: int) -> Store:
 
 
 def long_questions(trade_count: int) -> list[FindLedger | FindFees]:
-    holdings = {name: Holdings(trade_count, [], name == "fees", WHOLE) for name in ("busy", "fees", "nobody")}
+    holdings = {name: Holdings(trade_count, [], name == "fees") for name in ("busy", "fees", "nobody")}
     pages = [
         FindLedger(account, asset, holdings[account], Find("transfers", 3, newest_first=newest_first, **period))
         for account in holdings

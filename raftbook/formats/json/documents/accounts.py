@@ -86,6 +86,14 @@ class Fill(TypedDict):
     refunded: NotRequired[TrueIfPresent]
 
 
+class PastBalance(TypedDict):
+    """What an account had of an asset at a past time, including what was held."""
+
+    account: AccountName
+    asset: AssetName
+    balance: SignedDecimalText
+
+
 class Payment(TypedDict):
     """What became of the payment or hold with this `reference` of `owner`.
 

@@ -25,10 +25,11 @@ from raftbook.records.history.lookups import (
     Query,
     ReferenceQuery,
 )
+from raftbook.records.history.search.balances import find_balances
 from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
 from raftbook.records.history.search.orders import find_acceptances, find_changes, find_ends, find_last_trades
-from raftbook.records.history.search.pages import find_balances, find_ledger, find_page
+from raftbook.records.history.search.pages import find_ledger, find_page
 from raftbook.records.history.search.room import find_room
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.search.stretches import find_stretch

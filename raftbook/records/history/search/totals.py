@@ -20,13 +20,13 @@ from raftbook.records.history.store import Reader
 from raftbook.vocabulary.codes import BUY, SELL
 from raftbook.vocabulary.types import MAX_INTEGER
 
-_ALL_FEES: Final = Wanted((COLLECTED,), None, (BUY, SELL, ADJUSTED))
+ALL_FEES: Final = Wanted((COLLECTED,), None, (BUY, SELL, ADJUSTED))
 
 
 def find_fees(reader: Reader) -> Steps[Totals]:
     if reader.has_large_blocks:
         return Totals(None)
-    sums = yield from _total(reader, COLLECTED, _ALL_FEES, add_money, reader.extent.index)
+    sums = yield from _total(reader, COLLECTED, ALL_FEES, add_money, reader.extent.index)
     if sums is None:
         return Totals(None)
     sums.rows = {COLLECTED: sums.rows.get(COLLECTED, {})}

@@ -58,6 +58,7 @@ _MARKET_PATHS: Final = (
     "/v1/instruments",
     "/v1/ledger",
     "/v1/orders",
+    "/v1/past-balances",
     "/v1/payment",
     "/v1/settlements",
     "/v1/tickers",

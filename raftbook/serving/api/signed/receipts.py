@@ -5,34 +5,28 @@ Each voter writes the text from its own history. So equal texts show a client th
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 from typing import Final
 
-from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftbook.errors import NotHeldError, NotReadyError, ProblemError, RaftbookError
+from raftbook.errors import NotHeldError, ProblemError, RaftbookError
 from raftbook.formats.json.numbers import number_text
 from raftbook.notary.receipts import balance_text, fill_text
 from raftbook.queries.markets import is_corrected
-from raftbook.queries.venue import assets_of, progress_of
+from raftbook.queries.venue import progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import place_of, trade_id_of
-from raftbook.records.history.lookups import Balances, Find, FindBalances, FindExtent, Page
+from raftbook.records.history.lookups import Find, FindExtent, Page
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.history import OF_ACCOUNT, fill_document
 from raftbook.serving.api.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.api.signed.notes import SigningHandlers, signed_endpoint
+from raftbook.serving.api.venue.past_balances import decode_past_balance, find_past_balances, wait_for_log_time
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.http_callers import caller_of
-from raftbook.serving.service.order_pasts import holdings_of
 
-AHEAD_NS: Final = 1_000_000_000
-"""How far `before` may be ahead of log time. Within this margin the node waits; beyond it, the request is refused."""
-_ATTEMPTS: Final = 5
-_PAUSE_S: Final = 0.05
 _LEADER_S: Final = 1.0
 
 _TRADE_ID: Final = integer_parameter("trade_id", "The trade.", minimum=1)._replace(required=True)
@@ -90,28 +84,9 @@ class ReceiptHandlers(SigningHandlers):
         account, wait_s = _account_of(request, query), query["wait_s"]
         voters = await self.settle(query)
         before = query["before"] if "before" in query else self._reads.log_time_now + 1
-        if before > self._reads.log_time_now + AHEAD_NS:
-            malformed("before", "is in the future; a voter signs only what has happened")
-        await self._wait_for_log_time(before, wait_s)
-        now = replace(holdings_of(self._reads, account), assets=assets_of(self._reads.state))
-        found = await self._reads.history.ask(FindBalances(account, before, now), Balances, timeout_s=wait_s)
-        if found.balances is None:
+        await wait_for_log_time(self._service, before, wait_s)
+        rows = await find_past_balances(self._service, (account,), None, before, wait_s)
+        if rows is None:
             raise NotHeldError(_LACKING)
-        texts = {asset: number_text(amount) for asset, amount in found.balances.items()}
+        texts = {one.asset: number_text(one.balance) for one in map(decode_past_balance, rows)}
         return self.sign(balance_text(voters.cluster_id, account, before, texts))
-
-    async def _wait_for_log_time(self, time: int, wait_s: float) -> None:
-        """Waits until the applied log has reached `time`, so that no later entry can have an earlier time.
-
-        On an idle venue, it sends an entry through the log to advance the time.
-        """
-        for _ in range(_ATTEMPTS):
-            if progress_of(self._reads.state).time >= time:
-                return
-            await asyncio.sleep(max(0, time - self._reads.log_time_now) / 1e9)
-            await self._service.catch_up(None, is_linearizable=True, wait_s=wait_s)
-            if progress_of(self._reads.state).time < time:
-                # The leader's clock, which dates the entry, lags behind ours. Wait before trying again.
-                await asyncio.sleep(_PAUSE_S)
-        if progress_of(self._reads.state).time < time:
-            raise NotReadyError("log time has not reached that time yet; try again in a moment")

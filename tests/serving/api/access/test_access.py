@@ -68,6 +68,7 @@ NEEDED = {
     "GET /v1/history": Role.READ,
     "GET /v1/holds": Role.READ,
     "GET /v1/ended-holds": Role.READ,
+    "GET /v1/past-balances": Role.READ,
     "GET /v1/payment": Role.READ,
     "GET /v1/instruments": Role.READ,
     "GET /v1/instruments/{symbol}/payout": Role.READ,

@@ -198,6 +198,20 @@ class TestOtherParties:
             await post(client, LISTS, {"account": "shop", "reference": "sale", "legs": legs})
             await client.post("/v1/transfers", json={**ONE, "amount": "999", "to_account": "bob", "reference": "big"})
 
+    async def test_a_key_gets_only_the_past_balances_of_its_accounts(self, venue):
+        venue.service.pass_time(10**9)
+        before = {"before": venue.service.log_time_now}
+        async with venue.client(self.FOR_BOB) as bob, venue.client(self.FOR_ALL) as shop:
+            assert [(one["account"], one["balance"]) for one in await get(bob, "/v1/past-balances", **before)] == [
+                ("bob", "10")
+            ]
+            assert (await bob.get("/v1/past-balances", params={**before, "account": "alice"})).status_code == 403
+            assert {one["account"] for one in await get(shop, "/v1/past-balances", **before)} >= {
+                "alice",
+                "bob",
+                "fees",
+            }
+
     async def test_a_payee_finds_its_own_legs_by_the_owner_that_its_ledger_shows(self, venue):
         async with venue.client(self.FOR_BOB) as bob:
             (line,) = await get(bob, "/v1/ledger")
