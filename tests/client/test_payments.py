@@ -153,7 +153,7 @@ def test_the_command_line_shows_the_balances_before_a_time():
         rows = run("balances", "--before", str(paid_at), "-o", "csv").splitlines()
         assert rows == ["account,asset,balance", "7,GOLD,100", "7,ORE,3"]
         table = run("balances", "--before", str(paid_at + 1), "-o", "table")
-        assert re.findall(r"\w+", table) == ["account", "asset", "balance", "7", "GOLD", "100"]
+        assert re.findall(r"\w+", table) == ["balances", "account", "asset", "balance", "7", "GOLD", "100"]
 
 
 def test_the_command_line_pays_a_hold_in_parts_and_finds_them(tmp_path):

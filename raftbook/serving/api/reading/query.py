@@ -103,9 +103,11 @@ def integer_parameter(
     return Parameter(name, schema if default is None else {**schema, "default": default}, description)
 
 
-def time_parameter(name: str, description: str, default: int) -> Parameter:
+def time_parameter(name: str, description: str, default: int | None) -> Parameter:
+    """Declares a time. Without a default, it is required."""
     forms = "Nanoseconds since the epoch, an ISO 8601 time with its offset, or a date, which means its start in UTC."
-    return Parameter(name, {"anyOf": _TIMES, "default": default}, f"{description} {forms}")
+    schema = {"anyOf": _TIMES} if default is None else {"anyOf": _TIMES, "default": default}
+    return Parameter(name, schema, f"{description} {forms}", required=default is None)
 
 
 def seconds_parameter(name: str, description: str, default: float) -> Parameter:

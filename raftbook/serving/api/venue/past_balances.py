@@ -28,7 +28,7 @@ AHEAD_NS: Final = 1_000_000_000
 """How far `before` may be ahead of log time. Within this margin the node waits; beyond it, the request is refused."""
 _ATTEMPTS: Final = 5
 _PAUSE_S: Final = 0.05
-_BEFORE: Final = time_parameter("before", "The balances are those just before this time.", 0)._replace(required=True)
+_BEFORE: Final = time_parameter("before", "The balances are those just before this time.", default=None)
 _UNKNOWN: Final = (
     "the history of this node cannot tell the balances at that time, since it lacks a part of the past; "
     "ask a node whose GET /v1/history shows no gap, or choose a later time"
