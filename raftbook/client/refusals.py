@@ -23,6 +23,9 @@ def accepted(report: Report) -> Report:
     or reference. After a final refusal, a new try needs a new one. That never means "unpaid", since
     `duplicate_reference` can follow a payment.
     """
+    given: object = report
+    if isinstance(given, list) or "transfers" in report:
+        raise TypeError("accepted() takes the report of one command; loop over a list, and read a lookup's status")
     if report["status"] == "accepted":
         return report
     if report["status"] != "rejected":

@@ -91,6 +91,20 @@ def test_a_mistaken_expiry_is_named_and_uses_up_no_id(venue, command, time, word
     assert venue.submit({**command, "expire_time": "2099-01-01T00:00:00Z"})["status"] == "accepted"
 
 
+def test_an_extend_in_seconds_uses_up_no_reference(venue):
+    venue.submit({**HOLD, "expire_time": "2099-01-01T00:00:00Z"})
+    extend = {"op": "transfer_list", "account": HOLD["account"], "reference": "dispute"}
+    leg = {"op": "extend", "hold": HOLD["reference"]}
+    assert "looks like seconds" in refusal(venue, {**extend, "legs": [{**leg, "expire_time": 4_102_444_800}]})
+    raftbook.accepted(venue.submit({**extend, "legs": [{**leg, "expire_time": "2100-01-01T00:00:00Z"}]}))
+
+
+def test_accepted_takes_neither_a_lookup_nor_a_list(venue):
+    for wrong in (venue.payment(account="ann", reference="never"), venue.submit_many([HOLD])):
+        with pytest.raises(TypeError, match="the report of one command"):
+            raftbook.accepted(wrong)
+
+
 def test_an_asset_in_another_case_is_named_and_cannot_be_added(venue):
     for command in (
         {**HOLD, "asset": "eur"},

@@ -15,6 +15,7 @@ from typer.testing import CliRunner
 
 import raftbook
 from cli.main import app
+from raftbook.engine.state.state import State
 from raftbook.errors import InvalidCommandError, ProblemError
 from tests.cli.served_node import served_node
 
@@ -123,6 +124,13 @@ def test_the_escrow_of_the_guide_pays_once(venue, fee, status, paid):
     payment = venue.payment(account=8, owner=7, reference=deal)
     assert (payment["status"], payment["hold"]["expires_at"]) == ("captured", later["expire_time"].timestamp() * 10**9)
     assert payment["transfers"] == venue.transfers(account=8, owner=7, reference=deal) != []
+
+
+def test_single_payments_go_on_in_memory_once_the_table_of_references_is_full(monkeypatch):
+    monkeypatch.setattr(State, "most_references", 50)
+    with raftbook.in_memory() as venue:
+        reports = [venue.deposit("ann", "USDT", 1, reference=number % 70) for number in range(80)]
+    assert [(one["status"], "duplicate" in one) for one in reports] == [("accepted", n >= 70) for n in range(80)]
 
 
 def test_the_statement_of_the_guide_adds_up_for_an_account_that_is_empty_today(venue):

@@ -14,7 +14,7 @@ from raftbook.records.history.checksums import DamagedFileError, refusing_damage
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.references.buckets import Buckets, IndexFailedError
 from raftbook.records.history.references.coverage import Coverage
-from raftbook.records.history.references.note import decode_note, earlier_waivers
+from raftbook.records.history.references.note import decode_note
 from raftbook.records.history.references.transfer import check_origin
 from raftbook.records.history.retained_totals import last_removed
 from raftbook.records.history.store import open_to_read
@@ -35,7 +35,7 @@ def check_references(
     path: Path, history: sqlite3.Connection | None, extent: Extent, state: StateMachine, now: int
 ) -> CheckedReferences:
     """Reads all of the index at `path`. It counts only if it is sound, and the log of `state` has all its entries."""
-    coverage, has_index = Coverage(waivers=earlier_waivers(extent.gaps)), False
+    coverage, has_index = Coverage(), False
     with suppress(IndexFailedError, DamagedFileError, sqlite3.Error), refusing_damage():
         with closing(Buckets(path, reading=open_to_read(path.resolve()))) as file:
             deque(file.pages(), maxlen=0)

@@ -49,7 +49,7 @@ from raftbook.serving.service.money_warnings import other_spelling
 from raftbook.serving.service.node import Service
 from raftbook.serving.service.payees import NewPayees
 from raftbook.serving.service.reads import Reads
-from raftbook.serving.service.reference_search import times_of_reference
+from raftbook.serving.service.reference_search import Whereabouts, whereabouts_of
 from raftbook.serving.service.report_warnings import FUNDING, MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
@@ -231,8 +231,8 @@ class NodeExchangeService(ExchangeService):
         caller.check_current()  # The key may have been revoked meanwhile.
         return completed
 
-    async def times_of_reference(self, account: str, reference: str, wait_s: float) -> tuple[int, int]:
-        return await times_of_reference(self._node_service, account, reference, wait_s)
+    async def whereabouts_of(self, account: str, reference: str, wait_s: float) -> Whereabouts:
+        return await whereabouts_of(self._node_service, account, reference, wait_s)
 
     async def missing_references(self, wait_s: float) -> tuple[Span, ...] | None:
         """The log indexes whose payments this node should know and does not, or None if its index does not answer."""

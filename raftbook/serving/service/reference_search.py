@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftbook.errors import InvalidCommandError, NotReadyError
 from raftbook.queries.references import answer_to, is_held, paid_terms, search_is_enough, waived_index_of, wanted_index
@@ -126,8 +126,19 @@ async def obstacle_to_payments(service: Service, wait_s: float) -> str | None:
     return f"it lacks some of the last 30 days, and gets them from a peer that has them. If none has, {_RESTORE}"
 
 
-async def times_of_reference(service: Service, account: str, reference: str, wait_s: float) -> tuple[int, int]:
-    """Returns a range of log times that holds the latest payment with this reference, if there was one."""
+class Whereabouts(NamedTuple):
+    """A range of log times that holds the latest payment with a reference, if there was one.
+
+    With `is_known`, there was one, even if the history no longer has it. If it was a hold, `hold` is its record.
+    """
+
+    since: int
+    until: int
+    is_known: bool = False
+    hold: HoldRecord | None = None
+
+
+async def whereabouts_of(service: Service, account: str, reference: str, wait_s: float) -> Whereabouts:
     row, now = answer_to(service.state, account, reference), service.references.now()
     is_complete = wanted_index(service.state) is None
     time, hold = (None, None) if row is None or row.reason is not None else (row.time, row.hold)
@@ -137,10 +148,11 @@ async def times_of_reference(service: Service, account: str, reference: str, wai
         if (found := known.found[0]) is not None:
             time, hold = found.time, found.value if isinstance(found.value, HoldRecord) else None
     if hold is not None and (hold.ended_at is None or hold.captured_in_parts):
-        return hold.created_at, MAX_INTEGER if hold.ended_at is None else hold.ended_at + 1
+        until = MAX_INTEGER if hold.ended_at is None else hold.ended_at + 1
+        return Whereabouts(hold.created_at, until, is_known=True, hold=hold)
     if time is not None:
-        return time, time + 1
-    return 0, max(0, now - TRANSFERS_KEPT_NS) if is_complete else MAX_INTEGER
+        return Whereabouts(time, time + 1, is_known=True, hold=hold)
+    return Whereabouts(0, max(0, now - TRANSFERS_KEPT_NS) if is_complete else MAX_INTEGER)
 
 
 async def prepare_waiver(service: Service) -> None:

@@ -62,7 +62,7 @@ QUERIES = {
     "/v1/settlements": ["", "limit=5"],
     "/v1/transfers": ["", "limit=5"],
     "/v1/ledger": ["account=alice&limit=1000", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
-    "/v1/past-balances": ["before=2026-01-01", "before=2026-01-01&account=u0"],
+    "/v1/past-balances": ["before={later}", "before={later}&account=u0"],
     "/v1/payment": ["account=alice&reference=w1"],
     "/v1/receipts/fill": ["account=alice&trade_id=1"],
     "/v1/receipts/balance": ["account=alice"],
@@ -199,6 +199,9 @@ def counted(works: dict[str, Work], name: str):
 async def work_of_reads(size: int) -> dict[str, Work]:
     """Every GET of both APIs, and the snapshot of every channel."""
     service = await market(size)
+    service.pass_time(1)
+    later = service.log_time_now
+    service.execute(parse_command("alice buy 1 S0 @ 1 id=later"))
     service.history.store  # noqa: B018 (it is written now, and not for the first read)
     app = with_binance(service)
     routes = app.interfaces[-1].routes
@@ -213,7 +216,7 @@ async def work_of_reads(size: int) -> dict[str, Work]:
         for path in (*paths, *UNKNOWN):
             for query in QUERIES.get(path, [""]):
                 in_path = IN_PATHS | {"symbol": "RAIN"} if path.endswith("/payout") else IN_PATHS
-                target = f"{path.format(**in_path)}?{query}&{signature if path in signed else ''}"
+                target = f"{path.format(**in_path)}?{query.format(later=later)}&{signature if path in signed else ''}"
                 with counted(works, f"{path}?{query}".removesuffix("?")) as work:
                     answer = await http.get(target, headers={"X-MBX-APIKEY": "alice"})
                 assert answer.status_code == status_of(path), f"{target}: {answer.text}"

@@ -25,6 +25,7 @@ from raftbook.serving.server.formats.slices import pieces_of
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.http_callers import admit
 from raftbook.serving.service.on_node import NodeExchangeService
+from raftbook.serving.service.reference_search import to_search
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamps import Stamp
@@ -48,7 +49,7 @@ class _Service(NodeExchangeService):
         when_joined: Callable[[], None] = lambda: None,
         stamp: Stamp | None = None,
     ) -> Coroutine[None, None, Sequence[Report]]:
-        if len(commands) > 1 or not wait_s or stamp is not None:
+        if len(commands) > 1 or not wait_s or stamp is not None or to_search(self._node_service, commands):
             return super().submit(caller, commands, wait_s, when_joined, stamp)
         when_joined()
         return self._node_service.submissions.submit(commands, wait_s=wait_s)  # There is no API key to check.

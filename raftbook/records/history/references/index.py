@@ -84,7 +84,7 @@ class ReferenceIndex:
         store: Store,
         path: Path | None,
         random_bytes: Callable[[int], bytes] = os.urandom,
-        waivers: tuple[Waiver, ...] | None = None,
+        waivers: tuple[Waiver, ...] = (),
         *,
         is_durable: bool = False,
     ) -> None:
@@ -94,8 +94,6 @@ class ReferenceIndex:
         self._stored: Note
         self._open()
         if not self._file.note:
-            # A history that has gaps and no index is from release 0.15.0, which wrote that file only when it had to.
-            waivers = earlier_waivers(store.extent.gaps) if waivers is None else waivers
             self._coverage = self._written = Coverage(waivers=waivers)
             try:
                 self._keep(replace(self._stored, coverage=self._coverage))

@@ -56,7 +56,7 @@ class ReferenceSearches:
         self._store: Store | None = None
         """The history, while it is open and matches the log."""
         self._inode = 0
-        self._waivers: tuple[Waiver, ...] | None = None
+        self._waivers: tuple[Waiver, ...] = ()
         """The waivers for the next index, if one was set aside."""
         self._draft: Draft | None = None
         self._adoption: Iterator[bool] | None = None

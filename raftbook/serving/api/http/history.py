@@ -122,7 +122,7 @@ async def answer_from_history(
     question = _question(query, what, **conditions)
     log_index = await _settle_page(service, query, question)
     if question.reference is not None and question.accounts is not None:
-        since, until = await service.times_of_reference(question.accounts[0], question.reference, query["wait_s"])
+        since, until, *_ = await service.whereabouts_of(question.accounts[0], question.reference, query["wait_s"])
         question = structs.replace(
             question, from_time=max(since, question.from_time), to_time=min(until, question.to_time)
         )

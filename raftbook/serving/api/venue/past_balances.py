@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import UTC, datetime
 from typing import Final
 
 import msgspec
@@ -23,12 +24,15 @@ from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.types import SECOND_NS
 
 AHEAD_NS: Final = 1_000_000_000
 """How far `before` may be ahead of log time. Within this margin the node waits; beyond it, the request is refused."""
 _ATTEMPTS: Final = 5
 _PAUSE_S: Final = 0.05
-_BEFORE: Final = time_parameter("before", "The balances are those just before this time.", default=None)
+_BEFORE: Final = time_parameter("before", "The balances are those just before this time.", default=None)._replace(
+    expectation="a time, such as 2026-12-01 or 2026-11-30T16:00:00Z"
+)
 _UNKNOWN: Final = (
     "the history of this node cannot tell the balances at that time, since it lacks a part of the past; "
     "ask a node whose GET /v1/history shows no gap, or choose a later time"
@@ -72,7 +76,8 @@ async def wait_for_log_time(service: NodeExchangeService, before: int, wait_s: f
     """
     reads = service.reads
     if before > reads.log_time_now + AHEAD_NS:
-        malformed("before", "is in the future; choose a time that has passed")
+        now = datetime.fromtimestamp(reads.log_time_now // SECOND_NS, UTC)
+        malformed("before", f"is in the future; the time of the venue is {now:%Y-%m-%dT%H:%M:%SZ}")
     for _ in range(_ATTEMPTS):
         if progress_of(reads.state).time >= before:
             return

@@ -29,8 +29,8 @@ class PaymentHandlers(Handlers):
     async def get_payment(self, request: Request, query: Query) -> HttpAnswer:
         """What became of a payment or a hold, by its reference.
 
-        With `owner`, it has only the transfers that involve `account`. Unless the caller's key is for the owner, it has
-        a hold only if that pays `account`, and no refusal. The `detail` of a refusal needs a key for all accounts.
+        With another `owner`, it has only the transfers that involve `account`, and a hold only if that pays `account`.
+        A refusal needs a key for the owner, and its `detail` a key for all accounts.
         """
         caller = caller_of(request.scope)
         conditions = of_payment(query, caller)
@@ -43,20 +43,22 @@ class PaymentHandlers(Handlers):
             detail = {"detail": known.detail} if caller.sees_all and known.detail is not None else {}
             return HttpAnswer(payment | detail, log_index)
 
-        since, until = await self._service.times_of_reference(owner, reference, query["wait_s"])
+        since, until, is_known, hold = await self._service.whereabouts_of(owner, reference, query["wait_s"])
         question = Find("payment", _MOST_ROWS, from_time=since, to_time=until, newest_first=True, **conditions)
         page = await self._reads.history.ask(question, Page, timeout_s=query["wait_s"])
         items = [found.item for found in page.answers]
-        hold = None if known is None else known.hold
         if items and kind_of(items[0]) == HOLD_CHANGED and (hold is None or hold.ended_at is None):
             ended = decode_hold(items[0]).hold  # It may have ended meanwhile, or be an older one with this reference.
             hold = ended if hold is None or ended.created_at == hold.created_at else hold
         transfers = [*of_kind(items, TRANSFERRED)]
-        if hold is not None and (is_owner or hold.to_account in readable):
+        asks_as_owner = caller.accounts_for(query["account"]) == (owner,)
+        if hold is not None and (asks_as_owner or hold.to_account in readable):
             payment |= {"status": hold.status.label, "hold": record_to_json(hold)}
-        elif transfers or (is_owner and (items or known is not None)):
+        elif transfers or (asks_as_owner and (items or is_known)):
             payment["status"] = "accepted"
         payment["transfers"] = Items(transfers, lambda item: Raw(event_text(item, {})))
-        if page.complete_from and (not transfers or "hold" in payment):  # One transfer shows that its entry is there.
+        # One transfer shows that its entry is there, but a hold may have paid in several entries.
+        may_lack = bool(hold.captured_amount) if hold is not None and "hold" in payment else not transfers
+        if page.complete_from and may_lack:
             payment["complete_from"] = page.complete_from
         return HttpAnswer(payment, log_index)

@@ -184,6 +184,28 @@ async def test_one_read_says_what_became_of_each_kind_of_payment(service, http, 
     assert (found["deal"]["hold"]["captured_amount"], found["too-much"]["reason"]) == ("50", "insufficient_funds")
 
 
+@pytest.mark.usefixtures("held")
+async def test_a_payment_is_known_after_it_has_left_the_table_and_the_history(service, http):
+    await post(http, "/v1/holds", {**HOLD, "amount": "1", "reference": "open"})
+    await post(http, LISTS, list_of("paid", CAPTURE))
+    await leave_the_table(service, http)
+    await get(http, "/v1/payment", account="alice", reference="never")  # The index reads the history.
+    while service.history.store.remove_before(service.log_time_now + 1):
+        pass
+    found = [await get(http, "/v1/payment", account="alice", reference=name) for name in ("first", "deal", "open")]
+    assert [(one["status"], one["transfers"], "complete_from" in one) for one in found] == [
+        ("accepted", [], True),
+        ("captured", [], True),
+        ("open", [], False),
+    ]
+
+
+@pytest.mark.usefixtures("held")
+@pytest.mark.parametrize("reference", ["first", "deal"])
+async def test_a_payment_that_does_not_involve_the_account_is_not_found_with_any_key(http, reference):
+    assert (await get(http, "/v1/payment", account="cat", owner="alice", reference=reference))["status"] == "not_found"
+
+
 class TestOtherParties:
     FOR_BOB, FOR_ALICE, FOR_CAT, FOR_ALL = (key_of(Role.MONEY, f"money00{number}") for number in range(4))
 
