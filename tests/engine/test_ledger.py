@@ -32,7 +32,7 @@ from raftbook.extras.simulator.workload import MONEY, MONEY_DECIMALS
 from raftbook.extras.simulator.world.payments import wrong_payments
 from raftbook.vocabulary.commands import OF_MONEY
 from raftbook.vocabulary.references import terms_of_hold, terms_of_list, terms_of_transfer
-from raftbook.vocabulary.types import DAY_NS, SECOND_NS, TRANSFERS_KEPT_NS, TransferType
+from raftbook.vocabulary.types import DAY_NS, SECOND_NS, TRANSFERS_KEPT_NS, LegType
 from tests.engine.side_by_side import SideBySide
 from tests.support.effort import tries
 
@@ -56,7 +56,7 @@ def searched(command, history, up_to, now):
         elif isinstance(last, TransferListEvent) and (last.account, last.reference) == name:
             command = command._replace(found_terms=last.terms)
         elif isinstance(last, TransferEvent) and (last.list_account or last.account, last.reference) == name:
-            legs = [Leg(one.op, one.account, one.asset, one.amount, one.to_account) for one in events]
+            legs = [Leg(LegType(one.op), one.account, one.asset, one.amount, one.to_account) for one in events]
             single = terms_of_transfer(last.op, last.asset, last.amount, last.to_account)
             command = command._replace(found_terms=terms_of_list(legs) if last.leg else single)
     return command
@@ -119,8 +119,8 @@ def test_refused_payments_leave_no_accounts_in_memory():
     exchange.submit(AddAsset(MONEY, 0))
     exchange.submit(Deposit("ann", MONEY, Number(5, 0), "first"))
     for account in ("ann", "new"):
-        legs = Leg(TransferType.DEPOSIT, account, MONEY, ONE), Leg(TransferType.TRANSFER, account, MONEY, ONE, "bob")
-        exchange.submit(TransferList(account, "list", (*legs, Leg(TransferType.WITHDRAW, "cat", MONEY, ONE))))
+        legs = Leg(LegType.DEPOSIT, account, MONEY, ONE), Leg(LegType.TRANSFER, account, MONEY, ONE, "bob")
+        exchange.submit(TransferList(account, "list", (*legs, Leg(LegType.WITHDRAW, "cat", MONEY, ONE))))
     exchange.submit(Withdraw("bob", MONEY, ONE, "out"))
     exchange.registry.drop_idle_accounts()
     assert [*exchange.registry.accounts] == ["ann"]

@@ -13,7 +13,7 @@ from raftbook.serving.service.reference_search import to_search, with_searches
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import AddAsset, Capture, Deposit, Hold, Release, Transfer, TransferList, Withdraw
 from raftbook.vocabulary.records import Leg
-from raftbook.vocabulary.types import DAY_NS, SECOND_NS, Number, TransferType
+from raftbook.vocabulary.types import DAY_NS, SECOND_NS, LegType, Number, TransferType
 from tests.support.memory_node import make_config
 
 NAMES = ("ann", "bob", "cat")
@@ -23,7 +23,7 @@ ACCOUNTS, AMOUNTS = st.sampled_from(NAMES), st.integers(1, 9).map(lambda units: 
 @st.composite
 def legs(draw):
     op, (account, other, _) = draw(st.sampled_from(TransferType)), draw(st.permutations(NAMES))
-    return Leg(op, account, "USD", draw(AMOUNTS), other if op is TransferType.TRANSFER else None)
+    return Leg(LegType(op), account, "USD", draw(AMOUNTS), other if op is TransferType.TRANSFER else None)
 
 
 @st.composite
