@@ -142,7 +142,7 @@ async def test_a_rejected_order_gets_advice_on_how_to_fix_it(http):
     await open_spot(http)
     await send(http, CONTRACTS[1])
     orders = [{**order, "quantity": "5"} for order in (limit("buy", "20"), limit("sell", "22"), stop("sell", "19"))]
-    await check(http, "accepted", [(linked("a", "otoco", *orders, account="alice", legacy_rules=True), None)])
+    await check(http, "accepted", [({**linked("a", "otoco", *orders, account="alice"), "legacy_rules": True}, None)])
     await check(http, "accepted", [(linked("c", "oto", limit("buy", "2"), limit("buy", "1"), account="alice"), None)])
     untyped, by_amount = {"side": "sell", "stop_price": "19"}, {"quantity": None, "order_type": "market"}
     cases = [
