@@ -410,9 +410,10 @@ async def test_a_typed_amount_sells_only_that_part_of_a_bet(url, page, tmp_path)
 
 async def test_a_question_with_opening_hours_says_when_it_closes_and_opens(url, page):
     def hours(symbol, first, second):
-        times = [time.strftime("%H:%M", time.gmtime(time.time() + later * 3_600)) for later in (3.5, 9.5)]
-        phases = sorted(zip(times, (first, second), strict=True))
-        return {"op": "set_schedule", "symbol": symbol, "phases": [{"at": at, "status": one} for at, one in phases]}
+        offset = (14 - time.gmtime().tm_hour) % 24 - 12  # It is 2 o'clock there, so no phase passes midnight.
+        times = [time.strftime("%H:%M", time.gmtime(time.time() + (offset + later) * 3_600)) for later in (-1, 3.5)]
+        phases = [{"at": at, "status": one} for at, one in zip(times, (second, first), strict=True)]
+        return {"op": "set_schedule", "symbol": symbol, "phases": phases, "time_zone": f"Etc/GMT{-offset:+}"}
 
     enter(
         url, contract("DAY"), hours("DAY", "closed", "trading"), contract("NIGHT"), hours("NIGHT", "trading", "closed")

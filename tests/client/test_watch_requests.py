@@ -47,14 +47,18 @@ async def test_a_proxy_error_page_during_a_renewal_does_not_end_the_watch(me):
 async def test_once_an_unknown_outcome_is_resolved_a_watch_rereads_its_account_at_that_log_index(me):
     async with aclosing(me.watch(account="amy", wait_s=0.1)) as views:
         await current(views)
-        with patch.object(me, "orders", wraps=me.orders) as orders, patch.object(me, "fills", wraps=me.fills) as fills:
+        with (
+            patch.object(me, "orders", wraps=me.orders) as orders,
+            patch.object(me._connection, "read", wraps=me._connection.read) as read,
+        ):
             await asyncio.sleep(10)
             me._connection.http.outcomes.settle({None: Doubt(0, 0)}, index := (await me.cancel_all())["log_index"])
             began = asyncio.get_running_loop().time()
             await current(views)
     assert asyncio.get_running_loop().time() - began <= 0.3
     orders.assert_called_once_with(account="amy", at_least=index)
-    fills.assert_called_once_with(account="amy", limit=1, at_least=index)
+    fills = [call for call in read.call_args_list if call.args[0] == "/v1/fills"]
+    assert [(call.args[1], call.kwargs) for call in fills] == [({"at_least": index}, {"account": "amy", "limit": "1"})]
 
 
 @pytest.mark.parametrize(
