@@ -58,7 +58,9 @@ async def test_once_an_unknown_outcome_is_resolved_a_watch_rereads_its_account_a
     assert asyncio.get_running_loop().time() - began <= 0.3
     orders.assert_called_once_with(account="amy", at_least=index)
     fills = [call for call in read.call_args_list if call.args[0] == "/v1/fills"]
-    assert [(call.args[1], call.kwargs) for call in fills] == [({"at_least": index}, {"account": "amy", "limit": "1"})]
+    assert [(call.args[1], call.kwargs) for call in fills] == [
+        ({"at_least": index}, {"account": "amy", "limit": "1", "cursor": None})
+    ]
 
 
 @pytest.mark.parametrize(
