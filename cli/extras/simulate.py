@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 
 app = typer.Typer()
 
-DEFAULT_SEEDS: Final = 20
+DEFAULT_SEEDS: Final = 21
+"""Seed 21 is the first with a tiny table of references."""
 LINE_EVERY_LIVES: Final = 50
 MAX_NODES: Final = 9
 COUNTS: Final = (

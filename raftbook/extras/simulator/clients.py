@@ -102,7 +102,7 @@ class SimulatedClient:
         self._flow_with_money = flow(client_order_id_prefix=f"{name}-money-", backed=BACKED)
         self._venue = VenueFlow(seed + 1, (name, f"{name}-2"), f"{name}-venue-", exotic_share, clock)
         self._adjustments = AdjustmentFlow(self._random, name)
-        self._ledger = LedgerFlow(self._random, name)
+        self._ledger = LedgerFlow(self._random, name, is_tiny=cluster.settings.closed_orders_kept == 1)
         self._is_stopped = False
         self.link = ClientLink(cluster, name)
         self._fault_share = self._random.choice(FAULT_SHARES)

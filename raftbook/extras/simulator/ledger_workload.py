@@ -19,15 +19,27 @@ from raftbook.vocabulary.types import ESCROW_LEVEL, NEWEST_LEVEL, SECOND_NS, Leg
 REPEAT_SHARE: Final = 0.25
 
 
-class LedgerFlow:
-    """Generates the money commands of `account`. It needs feature level 9."""
+def _meeting_a_limit(account: str) -> list[Command]:
+    return [
+        commands.SetAccountLimits(account, max_open_orders=1),
+        commands.Deposit(account, MONEY, Number(2, 0), "in"),
+        *(commands.Hold(account, MONEY, Number(1, 0), reference) for reference in ("held", "too-many")),
+    ]
 
-    def __init__(self, draw: Random, account: str) -> None:
+
+class LedgerFlow:
+    """Generates the money commands of `account`. It needs feature level 9.
+
+    With `is_tiny`, another account first meets a tiny limit of open holds, which random commands rarely reach.
+    """
+
+    def __init__(self, draw: Random, account: str, *, is_tiny: bool = False) -> None:
         self._draw, self._account, self._other = draw, account, f"{account}-2"
         self._references = (f"pay-{number}" for number in count(1))
         self._sent: list[Any] = []
         self._holds = ["no-hold"]
         self._has_all_legs = True
+        self._first = _meeting_a_limit(f"{account}-3") if is_tiny else []
 
     def command(self, now: int, level: int = NEWEST_LEVEL) -> Command:
         draw = self._draw
@@ -35,6 +47,8 @@ class LedgerFlow:
         if not self._sent:
             self._sent.append(commands.Deposit(self._account, MONEY, Number(1_000, 0), next(self._references)))
             return commands.AddAsset(MONEY, MONEY_DECIMALS)
+        if self._first:
+            return self._first.pop(0)
         if draw.random() < REPEAT_SHARE:
             again = draw.choice(self._sent)
             is_changed = draw.random() < 0.1 and "amount" in again._fields

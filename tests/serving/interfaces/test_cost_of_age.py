@@ -75,7 +75,7 @@ def reads_of(app) -> list[tuple[str, str]]:
         queries += ["ended=0", "ended=5"] if "ended" in known else []
         queries += ["symbol=C0"] if {"ended", "symbol"} <= known else []
         limit = {"limit": 5} if "limit" in known else {}
-        reads += [(path, str(httpx2.QueryParams(query).merge(limit))) for query in queries]
+        reads += [(path, str(httpx2.QueryParams(query.format(later="2020-01-01")).merge(limit))) for query in queries]
     return [*dict.fromkeys(reads)]
 
 
