@@ -106,7 +106,7 @@ MODULES = modules()
 NAMES = {module.name for module in MODULES}
 
 
-POINTING_BACK = {(f"{ENGINE}.state.order", f"{ENGINE}.state.{name}") for name in ("account", "price_level")}
+POINTING_BACK = {(f"{ENGINE}.book.order", f"{ENGINE}.book.{name}") for name in ("account", "price_level")}
 """An order points at the lists that it is in, so that it leaves them in O(1). It imports them only as types."""
 
 
@@ -287,7 +287,7 @@ def test_interfaces_use_queries_and_never_access_the_engine_directly():
         ("depth_of(self._exchange, symbol)", ["._exchange"]),
         ("getattr(feed, 'exchange')", [".exchange"]),
         ("attrgetter('state.exchange.time')", [".exchange"]),
-        ("from raftbook.engine.state.order_book import BookSide", ["raftbook.engine.state.order_book"]),
+        ("from raftbook.engine.book.order_book import BookSide", ["raftbook.engine.book.order_book"]),
         ("if TYPE_CHECKING:\n    from raftbook import engine", [ENGINE]),
         ("from raftbook.queries import Exchange", ["Exchange"]),
         ("last_price_of(call.reads.state, query['books'])", []),

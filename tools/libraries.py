@@ -26,7 +26,7 @@ from websockets.protocol import Protocol, Side
 
 import raftbook
 from raftbook.client.transport.websocket import WebSocket
-from raftbook.engine.state.level_tree import LevelTree, Node
+from raftbook.engine.book.level_tree import LevelTree, Node
 from raftbook.extras.sandbox.memory import loop
 from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.serving.server.client_frames import read_plain_frames

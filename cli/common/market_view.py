@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from cli.common.decimals import instrument_named
 from cli.common.local_engine import execute
 from cli.display.errors import WrongUsageError
+from raftbook.engine.book.order import Order, OrderList, order_of
+from raftbook.engine.book.terms import OrderRequest, number_in
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.listing import Fees
-from raftbook.engine.questions import symbols_added
-from raftbook.engine.state.order import Order, OrderList, order_of
-from raftbook.engine.state.terms import OrderRequest, number_in
+from raftbook.engine.markets.questions import symbols_added
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
 from raftbook.formats.json import command_from_fields
@@ -56,7 +56,7 @@ from raftbook.vocabulary.types import (
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.book.order_book import OrderBook
 
 _NAMES_OF_ORDERS: Final = ("order_id", "client_order_id", "client_list_id")
 

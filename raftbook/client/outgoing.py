@@ -27,7 +27,7 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     """Returns the command with an absolute `not_after` in place of `valid_for_s`. `now_ns` is log time. O(fields).
 
     Every resent copy of the command then has the same time limit. So no copy is accepted after another was refused
-    (engine/state/refused_orders.py), and no copy runs if it reaches the log after that limit. An invalid `valid_for_s`
+    (engine/book/refused_orders.py), and no copy runs if it reaches the log after that limit. An invalid `valid_for_s`
     is left as it is, so that the node reports the error.
     """
     if "not_after" not in document and "valid_for_s" not in document:

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
-from raftbook.engine.state.account import Account
-from raftbook.engine.state.level_tree import Branch
-from raftbook.engine.state.order import Order
-from raftbook.engine.state.order_book import OrderBook
-from raftbook.engine.state.price_level import PriceLevel
-from raftbook.engine.state.steady_dict import SteadyDict
+from raftbook.engine.book.account import Account
+from raftbook.engine.book.level_tree import Branch
+from raftbook.engine.book.order import Order
+from raftbook.engine.book.order_book import OrderBook
+from raftbook.engine.book.price_level import PriceLevel
+from raftbook.engine.book.steady_dict import SteadyDict
 
 if TYPE_CHECKING:
     from raftbook.engine.exchange import Exchange

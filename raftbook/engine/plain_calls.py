@@ -10,7 +10,7 @@ from __future__ import annotations
 from operator import index, ne
 from typing import TYPE_CHECKING, Final, Protocol, SupportsIndex
 
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.vocabulary.codes import BUY, CANCEL_ORDER, DAY, GTC, NEW_ORDER, NONE, REPLACE_ORDER, SELL
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.event_bytes import decode_order

@@ -6,11 +6,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
-from raftbook.engine.controls import cancel_due_accounts
+from raftbook.engine.admin.controls import cancel_due_accounts
+from raftbook.engine.fix_sessions.session_commands import forget_idle_sessions
+from raftbook.engine.fix_sessions.table import Sessions
 from raftbook.engine.ledger.holds import expire_holds
-from raftbook.engine.schedules import run_step
-from raftbook.engine.session_commands import forget_idle_sessions
-from raftbook.engine.sessions.table import Sessions
+from raftbook.engine.markets.schedules import run_step
 from raftbook.engine.state.state import State
 from raftbook.engine.trading.mass_endings import expire_orders, start_due_exits
 

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
-from raftbook.engine.adjustments import (
+from raftbook.engine.corrections.adjustments import (
     Adjustment,
     Plan,
     first_payouts,
@@ -16,9 +16,9 @@ from raftbook.engine.adjustments import (
     shortfalls_of,
     with_trade,
 )
-from raftbook.engine.contracts import answers_of
 from raftbook.engine.instrument.amounts import Refusal, decimal_text
-from raftbook.engine.questions import NO, answer_of, settlement_prices, undecided_as, wording_of
+from raftbook.engine.markets.contracts import answers_of
+from raftbook.engine.markets.questions import NO, answer_of, settlement_prices, undecided_as, wording_of
 from raftbook.queries import State
 from raftbook.vocabulary.commands import (
     Command,

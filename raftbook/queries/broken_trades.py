@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftbook.engine.broken_trades import with_other_trades
+from raftbook.engine.corrections.broken_trades import with_other_trades
 from raftbook.queries import State
 from raftbook.vocabulary.commands import CorrectTrade
 from raftbook.vocabulary.events import Trade

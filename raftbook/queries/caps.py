@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterator
 from operator import attrgetter
 
-from raftbook.engine.state.closed_orders import KEPT_IN_ALL
+from raftbook.engine.book.closed_orders import KEPT_IN_ALL
 from raftbook.queries import State
 from raftbook.queries.attention import need
 from raftbook.vocabulary.types import LEDGER_LEVEL, MOST_NODES, MOST_SESSIONS, TRANSFERS_KEPT_NS

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
-from raftbook.engine.contracts import (
+from raftbook.engine.instrument.amounts import Refusal
+from raftbook.engine.instrument.contract import Position
+from raftbook.engine.markets.contracts import (
     position_record,
     positions_in,
     price_of_positions,
     profits_of_ruled_out,
     settlement_price,
 )
-from raftbook.engine.instrument.amounts import Refusal
-from raftbook.engine.instrument.contract import Position
 from raftbook.queries import State
 from raftbook.vocabulary.records import PositionRecord
 from raftbook.vocabulary.types import Number, Reason

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from raftbook.engine.sessions.session import Session
+from raftbook.engine.fix_sessions.session import Session
 from raftbook.engine.state.state import Adjustments
 from raftbook.queries import State
 from raftbook.vocabulary.events import OrderState

@@ -9,7 +9,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final, NamedTuple
 
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.queries import State
 from raftbook.vocabulary.codes import or_none
 from raftbook.vocabulary.commands import NewOrder

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Collection
 from typing import NamedTuple
 
-from raftbook.engine.sessions.session import Session
-from raftbook.engine.sessions.table import forget_time
+from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.table import forget_time
 from raftbook.queries import State
 from raftbook.vocabulary.types import SessionAction, SessionType
 

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from raftbook.engine.nodes import keys_of_voters, voters_version
+from raftbook.engine.admin.nodes import keys_of_voters, voters_version
 from raftbook.queries import State
 from raftbook.vocabulary.records import AccountLimits, AssetRecord, Instrument, KeyRecord
 from raftbook.vocabulary.snapshot_rows import AnsweredTransfer

@@ -11,8 +11,8 @@ from itertools import islice
 from math import gcd, lcm
 from typing import Final, NamedTuple
 
-from raftbook.engine.archive import priced_trades
-from raftbook.engine.contracts import position_record
+from raftbook.engine.markets.archive import priced_trades
+from raftbook.engine.markets.contracts import position_record
 from raftbook.queries import State
 from raftbook.queries.accounts import amounts_of
 from raftbook.vocabulary.codes import ENDED

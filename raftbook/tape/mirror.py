@@ -20,14 +20,14 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING, Final, final
 
+from raftbook.engine.book.account import Account
+from raftbook.engine.book.order import Order
+from raftbook.engine.book.registry import OrderRegistry
+from raftbook.engine.book.steady_dict import SteadyDict
+from raftbook.engine.book.terms import OrderRequest, Terms
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.instrument.contract import Contract
-from raftbook.engine.state.account import Account
-from raftbook.engine.state.order import Order
-from raftbook.engine.state.registry import OrderRegistry
-from raftbook.engine.state.steady_dict import SteadyDict
-from raftbook.engine.state.terms import OrderRequest, Terms
 from raftbook.engine.trading.auction import first_at
 from raftbook.engine.trading.matching import after_fill, arrive
 from raftbook.errors import TapeBreachError, UnreadableTapeError
@@ -86,7 +86,7 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.book.order_book import OrderBook
     from raftbook.tape.records import PublicBook, Record
     from raftbook.vocabulary.events import Event
     from raftbook.vocabulary.execution import EntryResult

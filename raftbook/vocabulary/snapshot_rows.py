@@ -330,7 +330,7 @@ class BookRow(_Row):
     `inactive` has the exits that have not started, by order id.
     `due_lists` has the ids of the lists whose entries are filled, in that sequence. `best_prices` has the order id and
     the best last trade of each stop that trails, in the order of `stops`. `first_trade_ids` has the trade from which
-    each of them trails. `standing` are the bytes of engine/state/standing_trades.py. `lists` has the id of each live
+    each of them trails. `standing` are the bytes of engine/book/standing_trades.py. `lists` has the id of each live
     list that follows the rules of level 9, in ascending order, and whether its pair has traded.
     """
 

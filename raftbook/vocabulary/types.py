@@ -276,7 +276,7 @@ NO_ORIGIN: Final = ""
 CLOSED_ORDERS_KEPT: Final = 10_000
 """At feature level 1, the exchange remembers this many closed orders of each account, to recognize repeats.
 
-From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/state/closed_orders.py).
+From level 2 on, it remembers KEPT_IN_ALL times as many of all accounts together (engine/book/closed_orders.py).
 """
 
 

@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from random import Random
 
     from raftbook.engine import Command
-    from raftbook.engine.sessions.session import Session
-    from raftbook.engine.sessions.table import Sessions
+    from raftbook.engine.fix_sessions.session import Session
+    from raftbook.engine.fix_sessions.table import Sessions
     from raftbook.vocabulary.commands import LoggedCommand
 
 OF_SESSIONS: Final = (

@@ -45,7 +45,7 @@ from raftbook.engine import (
     Uncross,
     Withdraw,
 )
-from raftbook.engine.state.closed_orders import KEPT_IN_ALL
+from raftbook.engine.book.closed_orders import KEPT_IN_ALL
 from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary.commands import PayDividend
 from raftbook.vocabulary.types import DAY_NS
@@ -425,7 +425,7 @@ def test_engine_matches_oracle_on_fok_orders_near_integer_overflow(seed):
 @pytest.mark.wide
 @pytest.mark.interpreted
 def test_engine_matches_oracle_when_its_dictionaries_are_sharded(monkeypatch):
-    monkeypatch.setattr("raftbook.engine.state.steady_dict.PART", 4)
+    monkeypatch.setattr("raftbook.engine.book.steady_dict.PART", 4)
     assert live_with_sessions(1, tight=True).reached["entry was cut"]
 
 

@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from raftbook.engine import CorrectTrade, Entry, Exchange, Reason, Run, Side, with_trade
-from raftbook.engine.archive import ARCHIVED_PER_ENTRY
+from raftbook.engine.book.order_book import OrderBook
 from raftbook.engine.disposal import Disposal
-from raftbook.engine.state.order_book import OrderBook
+from raftbook.engine.markets.archive import ARCHIVED_PER_ENTRY
 from raftbook.queries.accounts import fees_of
 from raftbook.queries.markets import kept_trades, outlook_of, recent_trades, ticker_of
 from raftbook.queries.worth import Prices, median_price

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftbook.engine import CorrectTrade, Entry, Exchange, Number, Reason, with_other_trades, with_trade
-from raftbook.engine.contracts import positions_in
+from raftbook.engine.markets.contracts import positions_in
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import DAY_NS
 from tests.engine.script_commands import parse_command

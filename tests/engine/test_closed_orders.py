@@ -9,8 +9,8 @@ from multiprocessing import get_context
 import pytest
 
 from raftbook.engine import Entry, Exchange, RaiseLevel, ReplaceOrder, Run, Side, TimeInForce
-from raftbook.engine.state.closed_orders import KEPT_IN_ALL
-from raftbook.engine.state.registry import IDLE_ACCOUNTS
+from raftbook.engine.book.closed_orders import KEPT_IN_ALL
+from raftbook.engine.book.registry import IDLE_ACCOUNTS
 from raftbook.vocabulary.types import DAY_NS, Number
 from tests.engine.exchanges import ACME, backed_exchange, limit
 from tests.engine.side_by_side import SideBySide

@@ -21,7 +21,7 @@ from raftbook.engine import (
     Tick,
     TimeInForce,
 )
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.errors import LevelUnknownError
 from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary import RawRun, encode_command, encode_entry

@@ -25,10 +25,10 @@ from raftbook.engine import (
     Side,
     TimeInForce,
     TradingStatus,
-    invariants,
 )
-from raftbook.engine.state.order import OrderList
-from raftbook.engine.state.terms import Tail, tail_with
+from raftbook.engine.book.order import OrderList
+from raftbook.engine.book.terms import Tail, tail_with
+from raftbook.engine.snapshots import invariants
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.records import AccountRecord, AdjustmentRecord, NodeRecord, Wording
 from raftbook.vocabulary.types import DAY_NS, AdjustmentType
@@ -112,7 +112,7 @@ class TestInvariantCheck:
         ],
     )
     def test_the_invariant_check_detects_corrupt_orders_and_books(self, broken, invariant):
-        from raftbook.engine.state.price_level import PriceLevel  # noqa: PLC0415 - names for the broken statements
+        from raftbook.engine.book.price_level import PriceLevel  # noqa: PLC0415 - names for the broken statements
         from raftbook.vocabulary.types import OrderStatus  # noqa: PLC0415
 
         exchange = trading_exchange()

@@ -7,7 +7,7 @@ from random import Random
 
 import pytest
 
-from raftbook.engine.state.level_tree import WIDTH, Branch, LevelTree, Node
+from raftbook.engine.book.level_tree import WIDTH, Branch, LevelTree, Node
 from tests.tiers import seeds
 
 

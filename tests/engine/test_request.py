@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftbook.engine import CancelOrder, Exchange, Malformed, NewOrder, Number, Reason, ReplaceOrder, Side
+from raftbook.engine.book.registry import OrderRegistry
 from raftbook.engine.state.feature_level import FeatureLevel
-from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, OTHER, EngineRequest
 from raftbook.vocabulary import RawRun, decode_command, encode_command, encode_entry
 from raftbook.vocabulary.codes import CANCEL_ORDER, NEW_ORDER, NONE, REPLACE_ORDER

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftbook.engine import Exchange
-from raftbook.engine.schedules import status_after_halt
+from raftbook.engine.markets.schedules import status_after_halt
 from tests.engine.scripting import Session
 
 LISTING = "instrument ACME price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"

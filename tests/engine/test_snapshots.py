@@ -23,7 +23,7 @@ from raftbook.engine import (
     Tick,
     TradingStatus,
 )
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.errors import LevelUnknownError
 from raftbook.vocabulary.types import CLOSED_BYTES_LEVEL, DAY_NS, NEWEST_LEVEL
 from tests.engine.exchanges import (

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from raftbook.engine.state.steady_dict import PART, SteadyDict
+from raftbook.engine.book.steady_dict import PART, SteadyDict
 
 
 @pytest.mark.wide

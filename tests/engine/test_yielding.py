@@ -10,7 +10,7 @@ import cbor2
 import pytest
 
 from raftbook.engine import Entry, Exchange, Run
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.vocabulary.cbor import load_in_pieces
 from raftbook.vocabulary.yielding import let_others_run

@@ -9,7 +9,7 @@ import weakref
 import pytest
 
 from raftbook.basics.garbage_collector import FULL_SCAN_INTERVAL_S, scan_rarely, tune_garbage_collector
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.wide

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from raftbook.engine.sessions.session import Session
+from raftbook.engine.fix_sessions.session import Session
 from raftbook.engine.state.state import Adjustments
 from raftbook.queries.kept_session import KeptSession
 from raftbook.vocabulary.types import SessionType

@@ -23,7 +23,7 @@ from cli.display.output import OutputFormat, print_json, wants_table
 from cli.extras.files.bulk_submission import LostAnswers, commands_of, default_path, is_repeat, refusal
 from cli.extras.files.order_file import FileCommand, FileOptions, UnreadableLinesError
 from raftbook.basics.line_numbers import lines_named
-from raftbook.engine.adjustments import Adjustment
+from raftbook.engine.corrections.adjustments import Adjustment
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import (
     Conditions,

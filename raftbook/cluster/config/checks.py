@@ -22,7 +22,7 @@ from raftbook.cluster.config.cluster import (
 )
 from raftbook.cluster.config.toml_tables import Table, shortened
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.questions import symbols_added
+from raftbook.engine.markets.questions import symbols_added
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.errors import ConfigError
 from raftbook.formats.json.asset_units import choices_of_steps

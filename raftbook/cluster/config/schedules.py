@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from raftbook.cluster.config.toml_tables import Table, nearest, parse_toml, shortened
-from raftbook.engine.schedules import fault_of_schedule
+from raftbook.engine.markets.schedules import fault_of_schedule
 from raftbook.errors import ConfigError, InvalidCommandError
 from raftbook.formats.json import Json, command_from_fields, command_to_json
 from raftbook.formats.json.typed.iso_times import mistaken_unit, parse_time

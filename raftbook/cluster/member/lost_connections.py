@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftbook.cluster.intake import node_of
-from raftbook.engine.sessions.session import Session
+from raftbook.engine.fix_sessions.session import Session
 from raftbook.vocabulary.commands import SessionLogoff
 
 SILENT_REPORTS: Final = 20

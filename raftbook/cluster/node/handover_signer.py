@@ -28,7 +28,7 @@ from raftbook.cluster.replication.network.messages import (
     PeerTransport,
 )
 from raftbook.cluster.replication.storage.disk import Disk, replace_file
-from raftbook.engine.nodes import keys_of_voters, voters_version
+from raftbook.engine.admin.nodes import keys_of_voters, voters_version
 from raftbook.errors import InvalidNoteError, StorageFullError
 from raftbook.notary.handovers import MOST_HANDOVERS, End, Handover, chain_to, handover_text
 from raftbook.notary.notes import Note, Signer, Verifier

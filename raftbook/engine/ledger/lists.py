@@ -27,7 +27,7 @@ from raftbook.vocabulary.references import terms_of_list
 from raftbook.vocabulary.types import HoldStatus, LegType, Reason, TransferType
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.account import Account
+    from raftbook.engine.book.account import Account
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import TransferList
     from raftbook.vocabulary.records import HoldRecord, Leg

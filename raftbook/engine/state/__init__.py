@@ -1,2 +1,2 @@
 # Compiled with mypyc.
-"""The exchange's data structures: books, orders and accounts, and the current command with its events."""
+"""The replicated state above the books: its tables, and the current command with its events."""

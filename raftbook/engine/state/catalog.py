@@ -17,16 +17,16 @@ from heapq import heappush
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final, final
 
+from raftbook.engine.book.order_book import OrderBook
 from raftbook.engine.instrument.calendar import Calendar
 from raftbook.engine.instrument.listing import Fees, Settlement
-from raftbook.engine.state.order_book import OrderBook
 from raftbook.vocabulary.codes import ENDED, NONE, RECEIVED
 from raftbook.vocabulary.snapshot_rows import decode_archived
 from raftbook.vocabulary.types import MAX_INTEGER
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.recorder import TapeWriter
-    from raftbook.engine.state.registry import OrderRegistry
+    from raftbook.engine.book.recorder import TapeWriter
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.vocabulary.records import AssetRecord, Instrument, Wording
     from raftbook.vocabulary.snapshot_rows import ArchivedRow
 

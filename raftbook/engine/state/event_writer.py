@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final, cast, final
 from librt.strings import BytesWriter, write_i64_le
 from mypy_extensions import mypyc_attr
 
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
+from raftbook.engine.book.recorder import TapeWriter
 from raftbook.engine.state.outcome import Outcome
-from raftbook.engine.state.recorder import TapeWriter
 from raftbook.vocabulary.codes import (
     AUCTION,
     FEES_CHANGED,
@@ -52,10 +52,10 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
+    from raftbook.engine.book.order_book import OrderBook
     from raftbook.engine.instrument.contract import Position
     from raftbook.engine.instrument.listing import Fees, Listing, Settlement
     from raftbook.engine.state.feature_level import FeatureLevel
-    from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import EngineRequest
     from raftbook.vocabulary.commands import CancelAll, CorrectTrade
     from raftbook.vocabulary.events import Fill, FillCorrection, Indication

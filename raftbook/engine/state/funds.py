@@ -9,9 +9,9 @@ from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import MAX_INTEGER, Number
 
 if TYPE_CHECKING:
+    from raftbook.engine.book.account import Account
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.instrument.amounts import Balance
-    from raftbook.engine.state.account import Account
-    from raftbook.engine.state.registry import OrderRegistry
 
 
 @final

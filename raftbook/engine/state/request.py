@@ -19,8 +19,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, final
 
-from raftbook.engine.state.order import Order
-from raftbook.engine.state.terms import OrderRequest, Terms, tail_of
+from raftbook.engine.book.order import Order
+from raftbook.engine.book.terms import OrderRequest, Terms, tail_of
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import (
     ARRAY,
@@ -69,11 +69,11 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.account import Account
+    from raftbook.engine.book.account import Account
+    from raftbook.engine.book.order_book import OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.state.catalog import Catalog
     from raftbook.engine.state.feature_level import FeatureLevel
-    from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
     from raftbook.vocabulary.commands import Command
 
 OTHER: Final = 0

@@ -10,22 +10,22 @@ from typing import TYPE_CHECKING, final
 
 from mypy_extensions import mypyc_attr
 
-from raftbook.engine.state.account import Account
+from raftbook.engine.book.account import Account
+from raftbook.engine.book.closed_orders import KEPT_IN_ALL
+from raftbook.engine.book.order import order_of
+from raftbook.engine.book.refused_orders import RefusedOrders
+from raftbook.engine.book.registry import OrderRegistry
+from raftbook.engine.book.steady_dict import SteadyDict
+from raftbook.engine.book.terms import OrderRequest
 from raftbook.engine.state.by_symbol import BySymbol
 from raftbook.engine.state.catalog import Catalog
-from raftbook.engine.state.closed_orders import KEPT_IN_ALL
 from raftbook.engine.state.event_writer import EventWriter
 from raftbook.engine.state.feature_level import FeatureLevel
 from raftbook.engine.state.funds import Funds
 from raftbook.engine.state.open_holds import OpenHolds
-from raftbook.engine.state.order import order_of
 from raftbook.engine.state.reference_table import ReferenceTable, digest_row
-from raftbook.engine.state.refused_orders import RefusedOrders
-from raftbook.engine.state.registry import OrderRegistry
 from raftbook.engine.state.request import BELOW_ZERO, EngineRequest
 from raftbook.engine.state.senders import Senders
-from raftbook.engine.state.steady_dict import SteadyDict
-from raftbook.engine.state.terms import OrderRequest
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, HoldRecord, KeyRecord
@@ -50,9 +50,9 @@ if TYPE_CHECKING:
 
     from mypy_extensions import i64
 
+    from raftbook.engine.book.order import Order
+    from raftbook.engine.book.order_book import OrderBook
     from raftbook.engine.instrument.contract import Contract
-    from raftbook.engine.state.order import Order
-    from raftbook.engine.state.order_book import OrderBook
     from raftbook.vocabulary.records import AdjustmentRecord, Instrument, NodeRecord
     from raftbook.vocabulary.types import Reason
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, final
 from sortedcontainers import SortedList
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.book.order_book import OrderBook
 
 # The kinds of steps. An instrument's steps that are due at the same time run in this order.
 PHASE: Final = 1

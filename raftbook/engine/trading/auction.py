@@ -14,8 +14,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple, final
 
+from raftbook.engine.book.price_level import PriceLevel
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.state.price_level import PriceLevel
 from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.matching import after_fill, why_it_cannot_rest
 from raftbook.engine.trading.settlement import settle
@@ -24,10 +24,10 @@ from raftbook.vocabulary.events import NO_INDICATION, Indication
 from raftbook.vocabulary.types import CLEARING_LEVEL, MAX_INTEGER, Reason, Side
 
 if TYPE_CHECKING:
+    from raftbook.engine.book.order import Order
+    from raftbook.engine.book.order_book import BookSide, OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.state.event_writer import EventWriter
-    from raftbook.engine.state.order import Order
-    from raftbook.engine.state.order_book import BookSide, OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
 
 
 class _Clearing(NamedTuple):

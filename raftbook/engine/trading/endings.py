@@ -16,10 +16,10 @@ from raftbook.vocabulary.types import STOPS_LEVEL, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.book.order import Order, OrderList
+    from raftbook.engine.book.order_book import OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.state.event_writer import EventWriter
-    from raftbook.engine.state.order import Order, OrderList
-    from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
 
 _SELF_TRADE: Final = Reason.SELF_TRADE
 _BY_ITSELF: Final = (

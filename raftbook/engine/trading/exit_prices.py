@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
+from raftbook.engine.book.order import trigger_of
 from raftbook.engine.instrument.amounts import Refusal, decimal_text
-from raftbook.engine.state.order import trigger_of
 from raftbook.engine.trading.validation import is_reached
 from raftbook.vocabulary.codes import ABOVE, BELOW, LIMIT, NONE, SELL, STOP, TRADING
 from raftbook.vocabulary.types import HUNDRED_PERCENT, Reason
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.terms import Tail, Terms
+    from raftbook.engine.book.order_book import OrderBook
+    from raftbook.engine.book.terms import Tail, Terms
 
 
 @final

@@ -15,9 +15,9 @@ from collections import deque
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 
+from raftbook.engine.book.order import Order
+from raftbook.engine.book.registry import Level5Rules, MergedGroups
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.state.order import Order
-from raftbook.engine.state.registry import Level5Rules, MergedGroups
 from raftbook.engine.trading.auction import has_work
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import expire_orders
@@ -29,12 +29,12 @@ from raftbook.vocabulary.types import MAX_INTEGER, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.account import OrderGroup
+    from raftbook.engine.book.account import OrderGroup
+    from raftbook.engine.book.order_book import BookSide, OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
+    from raftbook.engine.book.trail import Trail
     from raftbook.engine.state.event_writer import EventWriter
-    from raftbook.engine.state.order_book import BookSide, OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.state import State
-    from raftbook.engine.state.trail import Trail
     from raftbook.vocabulary.snapshot_rows import PlainValue
     from raftbook.vocabulary.types import WorkLimits
 

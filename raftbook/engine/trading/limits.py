@@ -31,7 +31,7 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.order_book import OrderBook
+    from raftbook.engine.book.order_book import OrderBook
     from raftbook.vocabulary.commands import AddInstrument
     from raftbook.vocabulary.types import Number
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.registry import MergedGroups
+from raftbook.engine.book.registry import MergedGroups
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.triggers import run_due_orders
 from raftbook.vocabulary.codes import CANCELED, EXPIRED
 from raftbook.vocabulary.types import STOPS_LEVEL, Reason
 
 if TYPE_CHECKING:
-    from raftbook.engine.state.account import OrderGroup
+    from raftbook.engine.book.account import OrderGroup
     from raftbook.engine.state.state import State
 
 _AT_A_TIME: Final = 10_000

@@ -21,8 +21,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from raftbook.engine.book.account_limits import LOOKS_OF_A_PEAK
 from raftbook.engine.instrument.amounts import product_fits
-from raftbook.engine.state.account_limits import LOOKS_OF_A_PEAK
 from raftbook.engine.trading.endings import end_order, tell_lists
 from raftbook.engine.trading.limits import set_reach
 from raftbook.engine.trading.self_trade import before_resting, prevent_self_trade
@@ -46,11 +46,11 @@ from raftbook.vocabulary.types import MAX_INTEGER, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.book.order import Order
+    from raftbook.engine.book.order_book import BookSide, OrderBook
+    from raftbook.engine.book.price_level import PriceLevel
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.state.event_writer import EventWriter
-    from raftbook.engine.state.order import Order
-    from raftbook.engine.state.order_book import BookSide, OrderBook
-    from raftbook.engine.state.price_level import PriceLevel
-    from raftbook.engine.state.registry import OrderRegistry
 
 # Cache these enum members. Compiled, a module's own Final is found at once, but a member is looked up each time.
 _BY_FOK: Final = Reason.FOK

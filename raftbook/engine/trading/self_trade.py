@@ -11,7 +11,7 @@ from __future__ import annotations
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.engine.trading.endings import decrement, end_order
 from raftbook.vocabulary.codes import (
     AUCTION,
@@ -30,10 +30,10 @@ from raftbook.vocabulary.types import MAX_INTEGER, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
-    from raftbook.engine.state.account import OrdersInBook
+    from raftbook.engine.book.account import OrdersInBook
+    from raftbook.engine.book.order_book import OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.state.event_writer import EventWriter
-    from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
 
 _SELF_TRADE: Final = Reason.SELF_TRADE
 _SPARE_PLACES: Final = 16

@@ -22,11 +22,11 @@ from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Reason
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.book.account import Account
+    from raftbook.engine.book.order import Order
+    from raftbook.engine.book.order_book import OrderBook
     from raftbook.engine.instrument.contract import Contract, Exposure
     from raftbook.engine.instrument.listing import Listing
-    from raftbook.engine.state.account import Account
-    from raftbook.engine.state.order import Order
-    from raftbook.engine.state.order_book import OrderBook
     from raftbook.engine.state.request import EngineRequest
 
 ANY_QUANTITY: Final = 2**64

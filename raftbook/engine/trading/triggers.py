@@ -13,7 +13,7 @@ from collections import deque
 from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING
 
-from raftbook.engine.state.order import Order
+from raftbook.engine.book.order import Order
 from raftbook.engine.trading.endings import cancel_partner, end_order
 from raftbook.engine.trading.matching import arrive
 from raftbook.vocabulary.codes import (
@@ -30,11 +30,11 @@ from raftbook.vocabulary.codes import (
 from raftbook.vocabulary.types import Reason, row_of
 
 if TYPE_CHECKING:
+    from raftbook.engine.book.order import OrderList
+    from raftbook.engine.book.order_book import Ladder, OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
+    from raftbook.engine.book.trail import Trail
     from raftbook.engine.state.event_writer import EventWriter
-    from raftbook.engine.state.order import OrderList
-    from raftbook.engine.state.order_book import Ladder, OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
-    from raftbook.engine.state.trail import Trail
 
 
 def await_trigger(stop: Order, book: OrderBook) -> None:

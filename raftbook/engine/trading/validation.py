@@ -22,11 +22,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from raftbook.engine.book.order import trigger_of
+from raftbook.engine.book.terms import Terms, number_in
 from raftbook.engine.instrument.amounts import Refusal, decimal_text, product_fits
 from raftbook.engine.instrument.listing import Leg
-from raftbook.engine.state.order import trigger_of
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
-from raftbook.engine.state.terms import Terms, number_in
 from raftbook.engine.trading.limits import beyond_limits, price_of_buying_stop
 from raftbook.engine.trading.settlement import (
     ANY_QUANTITY,
@@ -78,12 +78,12 @@ from raftbook.vocabulary.types import (
 if TYPE_CHECKING:
     from mypy_extensions import i64
 
+    from raftbook.engine.book.order import Order
+    from raftbook.engine.book.order_book import OrderBook
+    from raftbook.engine.book.registry import OrderRegistry
+    from raftbook.engine.book.terms import Tail
     from raftbook.engine.instrument.listing import Listing, Settlement
-    from raftbook.engine.state.order import Order
-    from raftbook.engine.state.order_book import OrderBook
-    from raftbook.engine.state.registry import OrderRegistry
     from raftbook.engine.state.request import EngineRequest
-    from raftbook.engine.state.terms import Tail
     from raftbook.vocabulary.types import OrderTypeRow
 
 _INVALID: Final = -3

@@ -16,7 +16,7 @@ from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.cluster.replication.storage.disk import FileDisk
-from raftbook.engine.state.closed_orders import KEPT_IN_ALL
+from raftbook.engine.book.closed_orders import KEPT_IN_ALL
 from raftbook.errors import ConfigError
 from raftbook.extras.sandbox.market.past import earliest, past
 from raftbook.extras.sandbox.market.traders import TRADERS, Traders

@@ -43,8 +43,8 @@ from raftbook.cluster.replication.storage.log_records import SegmentReader
 from raftbook.cluster.replication.storage.log_segments import LogImage, segment_name
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.cluster.replication.voter_side import VoterSide
-from raftbook.engine import order_commands
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.orders import order_commands
 from raftbook.engine.state.reference_table import ReferenceTable
 from raftbook.engine.state.request import EngineRequest
 from raftbook.engine.state.senders import Senders

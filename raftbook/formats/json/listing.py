@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from raftbook.engine.contracts import is_refunded
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.questions import undecided_as
+from raftbook.engine.markets.contracts import is_refunded
+from raftbook.engine.markets.questions import undecided_as
 from raftbook.formats.json.numbers import decimal_text, price_text
 from raftbook.formats.json.views import Json, instrument_to_json, record_to_json
 from raftbook.vocabulary.codes import NONE

@@ -1,4 +1,4 @@
-"""Finds the trades that the engine needs to recompute the last price after a correction (engine/broken_trades.py)."""
+"""Finds the trades that the engine needs to recompute the last price after a bust."""
 
 from __future__ import annotations
 

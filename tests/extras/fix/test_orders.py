@@ -8,7 +8,7 @@ import random
 import pytest
 
 from raftbook.engine.exchange import Exchange
-from raftbook.engine.sessions.request import RequestOfSession
+from raftbook.engine.fix_sessions.request import RequestOfSession
 from raftbook.extras.fix.codec.codec import FieldError, parse
 from raftbook.extras.fix.protocol.notes import note_of
 from raftbook.extras.fix.protocol.reports import Reports, messages_of

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.cluster.replication.journal import Journal
 from raftbook.engine import Side, TimeInForce
-from raftbook.engine.state.price_level import PriceLevel
+from raftbook.engine.book.price_level import PriceLevel
 from raftbook.engine.trading import matching
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.invariants import InvariantError

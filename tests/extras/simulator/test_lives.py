@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cli.extras.simulate import DEFAULT_SEEDS
-from raftbook.engine.sessions.pools import ReportPools
+from raftbook.engine.fix_sessions.pools import ReportPools
 from raftbook.extras.simulator.accidents import live_with_accidents
 from raftbook.extras.simulator.campaign import run_campaign
 from raftbook.extras.simulator.fix_clients import BURST

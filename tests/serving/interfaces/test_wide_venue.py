@@ -13,7 +13,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftbook.cluster.node.timers import Timers
-from raftbook.engine.archive import priced_trades
+from raftbook.engine.markets.archive import priced_trades
 from raftbook.formats.json import command_from_fields, decimal_text
 from raftbook.queries.worth import median_price
 from raftbook.records.feed.channels import AccountPositions

@@ -47,7 +47,7 @@ from raftbook.cluster.replication.network.messages import (
     TimeoutNow,
     VoteReply,
 )
-from raftbook.engine.money_invariants import check_money
+from raftbook.engine.snapshots.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.extras.simulator.world.machine import MAX_CLOCK_ERROR_NS, Machine
 from raftbook.extras.simulator.world.raft_rules import RaftRules

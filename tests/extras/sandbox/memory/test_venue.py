@@ -9,8 +9,8 @@ import pytest
 import raftbook
 from raftbook.cluster.config.checks import other_than_configured
 from raftbook.cluster.config.cluster_file import dumps, parse_config
-from raftbook.engine import contracts
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.markets import contracts
 from raftbook.errors import ConfigError
 from raftbook.extras.simulator.oracle.naive_exchange import NaiveExchange
 from raftbook.vocabulary.commands import Entry, Run

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.engine.adjustments import with_trade
+from raftbook.engine.corrections.adjustments import with_trade
 from raftbook.queries.markets import all_corrected
 from raftbook.vocabulary.commands import CorrectSettlement, CorrectTrade, PayDividend
 from raftbook.vocabulary.event_bytes import decode_trade

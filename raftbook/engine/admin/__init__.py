@@ -1,0 +1,2 @@
+# Compiled with mypyc.
+"""The operator's commands about keys, nodes and accounts."""

@@ -1,0 +1,2 @@
+# Compiled with mypyc.
+"""Orders, books and accounts: the data structures below the state."""

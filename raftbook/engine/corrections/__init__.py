@@ -1,0 +1,2 @@
+# Compiled with mypyc.
+"""Corrections of trades and settlements, and dividends."""

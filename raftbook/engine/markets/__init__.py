@@ -1,0 +1,2 @@
+# Compiled with mypyc.
+"""The life of an instrument: its status, its schedule, its settlement and its end."""

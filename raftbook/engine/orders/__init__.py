@@ -1,0 +1,2 @@
+# Compiled with mypyc.
+"""The commands for orders, order lists and replaces."""
