@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from raftbook.basics.references import stored_reference
     from raftbook.client import RaftbookClient, SyncClient, connect
-    from raftbook.client.refusals import accepted
+    from raftbook.client.values.refusals import accepted
     from raftbook.errors import RaftbookError, RefusedError
     from raftbook.extras.sandbox.memory.exchange import MemoryExchange, in_memory
     from raftbook.instance.handle import Instance
@@ -43,7 +43,7 @@ _MODULES = {
     "MemoryExchange": "extras.sandbox.memory.exchange",
     "RaftbookError": "errors",
     "RefusedError": "errors",
-    "accepted": "client.refusals",
+    "accepted": "client.values.refusals",
     "in_memory": "extras.sandbox.memory.exchange",
     "stored_reference": "basics.references",
 }

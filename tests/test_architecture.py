@@ -162,7 +162,7 @@ ENTRY_POINTS = {
     "raftbook": {
         "raftbook.basics.references",
         "raftbook.client",
-        "raftbook.client.refusals",
+        "raftbook.client.values.refusals",
         "raftbook.errors",
         "raftbook.instance.handle",
         "raftbook.extras.sandbox.memory.exchange",

@@ -52,7 +52,7 @@ EXCEPTIONS = {
     # For users of the library. `Exchange.execute`, which nodes call, never warns.
     ("raftbook.engine.exchange", "warnings.warn"),
     # It recognizes the values of numpy and pandas without importing these.
-    ("raftbook.client.plain_values", "sys.modules.get"),
+    ("raftbook.client.values.plain_values", "sys.modules.get"),
     # It logs only unexpected exceptions, and the sandbox's pure answers pass none.
     ("raftbook.serving.server.formats.problems", "structlog.get_logger"),
 }

@@ -83,7 +83,7 @@ ORDERS: Final = Part(
         "engine.state.senders": "*",
         "serving.service.stamping": "*",
         "vocabulary.stamp_bytes": "*",
-        **whole("client", "batch_sender sender"),
+        **whole("client.sending", "batch_sender sender"),
         "tape.mirror": "*",
     },
     (
@@ -94,7 +94,7 @@ ORDERS: Final = Part(
         "tests/engine/test_stamps.py",
         "tests/serving/service/test_stamping.py",
         "tests/serving/api/test_stamps.py",
-        "tests/client/test_*sender.py",
+        "tests/client/sending/test_*sender.py",
         "tests/tape/test_*.py",
     ),
 )
@@ -118,18 +118,18 @@ HISTORY: Final = Part(
 """Deleting, gaps, proofs, adopting and repairing. Searches, the index and the start of the process are left out."""
 CLIENT: Final = Part(
     {
-        **whole("client", "outgoing pending pipelining submitting transport.failures"),
-        "client.session": (
+        **whole("client", "sending.outgoing sending.pending sending.pipelining sending.submitting policy.failures"),
+        "client.sending.session": (
             "__aexit__ _close _abandon_commands settled submit _is_full _admit_waiting send _check_open _add _queue "
             "_run _end _watch _abort _send* _wait_for_pending _answer* _heard _done _report _expire _give_up _forget"
         ),
-        "client.order_lines": "write read _take leave end submit request_of _check _may_* _form_of",
-        "client.transport.nodes": "move_on *may_* is_wrong_cluster is_passing_fault failure_of_all",
+        "client.sending.order_lines": "write read _take leave end submit request_of _check _may_* _form_of",
+        "client.policy.nodes": "move_on *may_* is_wrong_cluster is_passing_fault failure_of_all",
         "client.transport.http": "_send _check_delay",
         "client.transport.search": "send_once",
         "client.transport.leader": "_may_move __e* _reported doubt",
     },
-    ("tests/client/test_*.py",),
+    ("tests/client/test_*.py", "tests/client/*/test_*.py"),
 )
 """The rules of doubt and order outside the sender. Reads, feeds and the opening of connections are left out."""
 RELAY: Final = Part({"instance.relay": "*"}, ("tests/instance/test_relay.py",))
@@ -163,13 +163,13 @@ CLOCKS: Final = Part(
         "tests/security/test_keys_authentication.py",
         "tests/serving/test_wrong_clocks.py",
         "tests/serving/api/test_mass_events.py",
-        "tests/client/test_cluster_clock.py",
+        "tests/client/transport/test_cluster_clock.py",
     ),
 )
 """Which clock counts for log time, signatures, FIX sessions and clients. Warnings and advice are left out."""
 WATCH: Final = Part(
-    whole("client", "watch account_state"),
-    ("tests/client/test_watch*.py", "tests/client/test_account_state.py"),
+    whole("client", "watch live.account_state"),
+    ("tests/client/test_watch*.py", "tests/client/live/test_account_state.py"),
 )
 STOP: Final = Part(
     {
@@ -181,8 +181,8 @@ STOP: Final = Part(
 )
 """How a node that stops sends its clients away."""
 BACKOFF: Final = Part(
-    {"client.transport.backoff": "*", "instance.auditor": "_ask_for_reasons _check_source"},
-    ("tests/client/test_backoff.py", "tests/instance/test_checkpoints.py", "tests/instance/test_calm.py"),
+    {"client.policy.backoff": "*", "instance.auditor": "_ask_for_reasons _check_source"},
+    ("tests/client/policy/test_backoff.py", "tests/instance/test_checkpoints.py", "tests/instance/test_calm.py"),
 )
 """The rule by which loops back off, and the pauses between an instance's audits."""
 PARTS: Final = {

@@ -16,7 +16,7 @@ from cli.display.tables import ASK_STYLE, BID_STYLE, Cell, Column, FittingTable,
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import Ranking
+    from raftbook.client.values.documents import Ranking
 
 app = typer.Typer()
 

@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import SYMBOL_PATTERN, Reason
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import Instrument
+    from raftbook.client.values.documents import Instrument
 
 _AnswerT = TypeVar("_AnswerT")
 _NOT_ABOVE_ZERO: Final = re.compile(r"-[0-9].*|0[0.]*([eE].*)?")
@@ -57,7 +57,7 @@ class NodeDecimals(Decimals):
     @cached_property
     def own_account(self) -> str | None:
         """The account of the key, if keys are required and this one is for exactly one account."""
-        from raftbook.client.own_account import OwnAccount
+        from raftbook.client.sending.own_account import OwnAccount
 
         # An admin key is for all accounts, so there is no need to ask.
         if self._access.api_key is None or self._access.api_key.startswith("rb_admin_"):

@@ -207,7 +207,7 @@ async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
     """The report of `command`. It is pending if `wait_s` was too short."""
     import asyncio
 
-    from raftbook.client.transport.failures import GIVE_UP, is_cancellation
+    from raftbook.client.policy.failures import GIVE_UP, is_cancellation
 
     try:
         if wait_s == 0:
@@ -231,7 +231,7 @@ async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
 
 def _submit_again(command: Json) -> str:
     """Returns advice for an unknown outcome. It names the command's id, since that may have been generated."""
-    from raftbook.client.outgoing import may_be_repeated
+    from raftbook.client.sending.outgoing import may_be_repeated
 
     if command["op"] in ops_with(Trait.RUNS_ONCE):
         return "run the same command again; it is executed only once"

@@ -23,7 +23,7 @@ from cli.display.tables import ASK_STYLE, BID_STYLE, DIM_STYLE, STALE_STYLE, STY
 
 if TYPE_CHECKING:
     from raftbook.client import LiveBook, RaftbookClient
-    from raftbook.client.feed import Feed
+    from raftbook.client.live.feed import Feed
     from raftbook.formats.json import Json
 
 FRAME_INTERVAL_S: Final = 0.1

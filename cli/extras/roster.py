@@ -21,7 +21,7 @@ from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemErr
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import ApiKey, Ranking
+    from raftbook.client.values.documents import ApiKey, Ranking
     from raftbook.extras.classroom.keys import PersonalKey
     from raftbook.extras.classroom.naming import Naming
     from raftbook.extras.classroom.owners import Owners

@@ -29,7 +29,7 @@ PAGE_OF_FILE: Final[Mapping[str, str]] = {
     "raftbook/ARCHITECTURE.md": "architecture.md",
     "raftbook/cluster/README.md": "cluster.md",
     "raftbook/serving/README.md": "serving.md",
-    "raftbook/client/SENDING.md": "sending.md",
+    "raftbook/client/sending/SENDING.md": "sending.md",
     "raftbook/engine/SEMANTICS.md": "order-semantics.md",
     "raftbook/cluster/replication/PYSYNCOBJ.md": "pysyncobj.md",
     "raftbook/extras/simulator/DESIGN.md": "simulator.md",

@@ -10,7 +10,12 @@ from typing import TYPE_CHECKING, Final, Unpack, cast
 import msgspec
 from msgspec import UNSET
 
-from raftbook.client.arguments import (
+from raftbook.client.connection import Connected
+from raftbook.client.sending.batch_sender import Mode
+from raftbook.client.sending.session import DEFAULT_WAIT_S
+from raftbook.client.transport.search import send_once
+from raftbook.client.values.answers import document_of
+from raftbook.client.values.arguments import (
     CommandLike,
     DeadlineLike,
     NumberLike,
@@ -26,21 +31,16 @@ from raftbook.client.arguments import (
     shortened,
     texts,
 )
-from raftbook.client.batch_sender import Mode
-from raftbook.client.connection import Connected
-from raftbook.client.own_ids import AccountLike, IdLike
-from raftbook.client.plain_values import plain
-from raftbook.client.session import DEFAULT_WAIT_S
-from raftbook.client.tables import documents_of
-from raftbook.client.transport.answers import document_of
-from raftbook.client.transport.search import send_once
+from raftbook.client.values.own_ids import AccountLike, IdLike
+from raftbook.client.values.plain_values import plain
+from raftbook.client.values.tables import documents_of
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import AddInstrument
 
 if TYPE_CHECKING:
     from datetime import date
 
-    from raftbook.client.documents import Changes, FixSession, Order, OrderFields, Report
+    from raftbook.client.values.documents import Changes, FixSession, Order, OrderFields, Report
 
 COMPARE_TIMEOUT_S: Final = 600.0
 """The timeout of `compare_checkpoint`. It is long, since the instance may read all its stored block hashes."""

@@ -12,7 +12,28 @@ from typing import TYPE_CHECKING, Any, Final, Self, cast
 
 from msgspec import UNSET
 
-from raftbook.client.arguments import (
+from raftbook.client.live.feed_streams import FeedPool, FeedStreams
+from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.policy.loops import PerLoop
+from raftbook.client.policy.nodes import Nodes, checked_urls_of, is_https, urls_of_members
+from raftbook.client.policy.slots import LaterRequest, SharedRequest
+from raftbook.client.sending.batch_sender import Mode, Terms
+from raftbook.client.sending.order_lines import Lines
+from raftbook.client.sending.outgoing import is_definite
+from raftbook.client.sending.own_account import OwnAccount
+from raftbook.client.sending.pending import PendingCommands
+from raftbook.client.sending.pipelining import Pipeline
+from raftbook.client.sending.session import Session
+from raftbook.client.sending.submitting import Submitting
+from raftbook.client.transport import binary
+from raftbook.client.transport.health import leave_throttling_proxy, watching
+from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.leader import LeaderPreference
+from raftbook.client.transport.search import answering_urls, read_anywhere, send_once
+from raftbook.client.transport.signatures import Collector, Fetcher
+from raftbook.client.transport.stream_connection import Encoding, Streams
+from raftbook.client.values.answers import Answer, document_of
+from raftbook.client.values.arguments import (
     CommandLike,
     account_field,
     as_document,
@@ -21,34 +42,13 @@ from raftbook.client.arguments import (
     given,
     number_text,
 )
-from raftbook.client.batch_sender import Mode, Terms
-from raftbook.client.order_lines import Lines
-from raftbook.client.outgoing import is_definite
-from raftbook.client.own_account import OwnAccount
-from raftbook.client.own_ids import AccountLike
-from raftbook.client.pending import PendingCommands
-from raftbook.client.pipelining import Pipeline
-from raftbook.client.session import Session
-from raftbook.client.submitting import Submitting
-from raftbook.client.transport import binary
-from raftbook.client.transport.answers import Answer, document_of
-from raftbook.client.transport.failures import LostAnswerError
-from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
-from raftbook.client.transport.health import leave_throttling_proxy, watching
-from raftbook.client.transport.http import HttpExchange
-from raftbook.client.transport.leader import LeaderPreference
-from raftbook.client.transport.loops import PerLoop
-from raftbook.client.transport.nodes import Nodes, checked_urls_of, is_https, urls_of_members
-from raftbook.client.transport.search import answering_urls, read_anywhere, send_once
-from raftbook.client.transport.signatures import Collector, Fetcher
-from raftbook.client.transport.slots import LaterRequest, SharedRequest
-from raftbook.client.transport.stream_connection import Encoding, Streams
+from raftbook.client.values.own_ids import AccountLike
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
 from raftbook.notary.voters import Voters
 from raftbook.security.signing import MEMBERS_HEADER
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Cluster, ReadOptions, Report
+    from raftbook.client.values.documents import Cluster, ReadOptions, Report
 
 READ_WAIT_S: Final = 5.0
 """The longest time that a read waits for its node to reach the requested log index."""

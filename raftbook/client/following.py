@@ -9,14 +9,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from raftbook.client.connection import Connected
-from raftbook.client.transport.answers import Answer, document_of
-from raftbook.client.transport.backoff import backoff_s
-from raftbook.client.transport.nodes import is_passing_fault, may_serve_later
+from raftbook.client.policy.backoff import backoff_s
+from raftbook.client.policy.nodes import is_passing_fault, may_serve_later
+from raftbook.client.values.answers import Answer, document_of
 from raftbook.errors import NotHeldError, NotReadyError, ProblemError, RaftbookError
 from raftbook.security.signing import NODE_HEADER
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Cluster
+    from raftbook.client.values.documents import Cluster
 
 POLL_S: Final = 0.2
 """The pause after a stretch that has reached the end of the log."""

@@ -9,14 +9,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
 from zlib import crc32
 
-from raftbook.client.arguments import texts
-from raftbook.client.plain_values import plain
-from raftbook.client.tables import IncompleteWarning, Table, documents_of
-from raftbook.client.transport.answers import Answer, document_of
+from raftbook.client.values.answers import Answer, document_of
+from raftbook.client.values.arguments import texts
+from raftbook.client.values.plain_values import plain
+from raftbook.client.values.tables import IncompleteWarning, Table, documents_of
 from raftbook.errors import ProblemError
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Candle, Candles, ReadOptions, Trade
+    from raftbook.client.values.documents import Candle, Candles, ReadOptions, Trade
 
 Limit: TypeAlias = int | Literal["all"] | None
 """The most rows to return, or "all". None means the default of the read."""

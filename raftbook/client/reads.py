@@ -11,7 +11,16 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from raftbook.client import paging
-from raftbook.client.arguments import (
+from raftbook.client.connection import READ_WAIT_S, Connected
+from raftbook.client.live.feed import RECONNECT_TIMEOUT_S, Feed
+from raftbook.client.live.feed_streams import FeedPool, FeedStreams
+from raftbook.client.paging import Limit
+from raftbook.client.policy.loops import PerLoop
+from raftbook.client.policy.nodes import another_may_serve
+from raftbook.client.sending.own_account import lacks_account
+from raftbook.client.transport.search import read_anywhere
+from raftbook.client.values.answers import Answer, document_of
+from raftbook.client.values.arguments import (
     NumberLike,
     TimeLike,
     account_field,
@@ -24,25 +33,16 @@ from raftbook.client.arguments import (
     texts,
     times,
 )
-from raftbook.client.connection import READ_WAIT_S, Connected
-from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
-from raftbook.client.own_account import lacks_account
-from raftbook.client.own_ids import AccountLike, IdLike, with_text_ids
-from raftbook.client.paging import Limit
-from raftbook.client.plain_values import plain
-from raftbook.client.tables import BookTable, IncompleteWarning, Table, documents_of, table_of
-from raftbook.client.transport.answers import Answer, document_of
-from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
-from raftbook.client.transport.loops import PerLoop
-from raftbook.client.transport.nodes import another_may_serve
-from raftbook.client.transport.search import read_anywhere
+from raftbook.client.values.own_ids import AccountLike, IdLike, with_text_ids
+from raftbook.client.values.plain_values import plain
+from raftbook.client.values.tables import BookTable, IncompleteWarning, Table, documents_of, table_of
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.vocabulary.types import MAX_ENDED
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import (
+    from raftbook.client.values.documents import (
         Account,
         AccountSummary,
         AccountValue,

@@ -8,13 +8,13 @@ from typing import Literal
 from msgspec import UNSET
 
 from raftbook.basics.references import id_text
-from raftbook.client.arguments import account_field, given, texts
 from raftbook.client.connection import Connected
-from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
-from raftbook.client.local_book import LiveBook
-from raftbook.client.own_ids import AccountLike, IdLike
-from raftbook.client.plain_values import plain
-from raftbook.client.session import MAX_OUTSTANDING, Session
+from raftbook.client.live.feed import RECONNECT_TIMEOUT_S, Feed
+from raftbook.client.live.local_book import LiveBook
+from raftbook.client.sending.session import MAX_OUTSTANDING, Session
+from raftbook.client.values.arguments import account_field, given, texts
+from raftbook.client.values.own_ids import AccountLike, IdLike
+from raftbook.client.values.plain_values import plain
 from raftbook.formats.json.market import AT_ONCE_MS
 
 

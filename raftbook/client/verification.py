@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from raftbook.client.histories import NodeHistory, ask_checksums, ask_histories, shared_parts, unfinished
-from raftbook.client.transport.backoff import backoff_s
+from raftbook.client.policy.backoff import backoff_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import time
 from math import inf
 from typing import Final
 
-from raftbook.client.transport.backoff import random_share
+from raftbook.client.policy.backoff import random_share
 from raftbook.client.transport.silence import Moment
 
 OLDEST_S: Final = 1.5

@@ -18,9 +18,9 @@ from typing import Any, Final, Literal, NoReturn, cast
 from raftbook.basics.near_names import check_symbol
 from raftbook.client import Feed, RaftbookClient, Session
 from raftbook.client.connection import connection_of
-from raftbook.client.feed import CONNECTION_PATIENCE_S
+from raftbook.client.live.feed import CONNECTION_PATIENCE_S
 from raftbook.client.transport import binary
-from raftbook.client.transport.answers import Answer
+from raftbook.client.values.answers import Answer
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import NotReadyError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.instance.auditor import Auditor

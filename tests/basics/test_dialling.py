@@ -1,4 +1,4 @@
-"""Sockets that are handed to uvloop. tests/client/test_names.py has names and addresses."""
+"""Sockets that are handed to uvloop. tests/client/values/test_names.py has names and addresses."""
 
 from __future__ import annotations
 

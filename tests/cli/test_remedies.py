@@ -12,8 +12,8 @@ import pytest
 from typer.testing import CliRunner
 
 from cli.main import app
-from raftbook.client.submitting import Submitting
-from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.sending.submitting import Submitting
 from tests.cli.served_node import served_node
 from tests.client.commands import new
 from tests.support.certificates import make_certificates

@@ -6,9 +6,8 @@ import msgspec
 import pytest
 
 from raftbook.client import DEFAULT_URL
-from raftbook.client.feed import Continuity, Verdict
-from raftbook.client.outgoing import LIFETIME_S, may_be_repeated, with_not_after
-from raftbook.client.transport.nodes import (
+from raftbook.client.live.feed import Continuity, Verdict
+from raftbook.client.policy.nodes import (
     Nodes,
     another_may_serve,
     checked_urls_of,
@@ -16,6 +15,7 @@ from raftbook.client.transport.nodes import (
     may_have_been_taken,
     unreachable,
 )
+from raftbook.client.sending.outgoing import LIFETIME_S, may_be_repeated, with_not_after
 from raftbook.errors import ProblemError, UnreachableError
 
 NEW = {"op": "new", "client_order_id": "a1"}

@@ -6,15 +6,15 @@ import asyncio
 
 import pytest
 
-from raftbook.client import feed as feed_module
-from raftbook.client.feed import Feed
-from raftbook.client.session import Session
+from raftbook.client.live import feed as feed_module
+from raftbook.client.live.feed import Feed
+from raftbook.client.live.feed_streams import FeedPool, FeedStreams
+from raftbook.client.policy.loops import PerLoop
+from raftbook.client.policy.nodes import Nodes
+from raftbook.client.sending.session import Session
 from raftbook.client.transport import health
 from raftbook.client.transport.authentication import Authenticator
-from raftbook.client.transport.feed_streams import FeedPool, FeedStreams
 from raftbook.client.transport.http import HttpExchange
-from raftbook.client.transport.loops import PerLoop
-from raftbook.client.transport.nodes import Nodes
 from raftbook.client.transport.stream_connection import StreamEndedError, Streams, problem_of_message
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
 

@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.client import RaftbookClient
-from raftbook.client.pipelining import MAY_BE_OWN_COPY
-from raftbook.client.submitting import Submitting
-from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY
+from raftbook.client.sending.submitting import Submitting
 from raftbook.cluster.config.cluster import ClusterConfig
 from raftbook.errors import NoQuorumError, NotReadyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.serving.process.node_app import NodeApp

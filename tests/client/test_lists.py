@@ -7,11 +7,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from raftbook.client.arguments import as_document
-from raftbook.client.outgoing import Outgoing, may_be_repeated, outcome_unknown
-from raftbook.client.submitting import Submitting
+from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.sending.outgoing import Outgoing, may_be_repeated, outcome_unknown
+from raftbook.client.sending.submitting import Submitting
 from raftbook.client.transport.binary import order_bytes
-from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.values.arguments import as_document
 from raftbook.errors import OutcomeUnknownError
 from tests.support.sample_orders import bracket
 

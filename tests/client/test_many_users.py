@@ -18,8 +18,8 @@ from pydantic import TypeAdapter
 
 import raftbook
 from raftbook.client import Balance, Fill, Order, Report
-from raftbook.client.account_state import AccountState
-from raftbook.client.transport.outcomes import MOST_ACCOUNTS, Outcomes
+from raftbook.client.live.account_state import AccountState
+from raftbook.client.policy.outcomes import MOST_ACCOUNTS, Outcomes
 from raftbook.client.watch import Watch
 from raftbook.errors import OutcomeUnknownError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp

@@ -15,8 +15,8 @@ import pytest
 
 import raftbook
 from raftbook.client import RaftbookClient
-from raftbook.client.account_state import AccountState
-from raftbook.client.transport.outcomes import Outcomes
+from raftbook.client.live.account_state import AccountState
+from raftbook.client.policy.outcomes import Outcomes
 from raftbook.client.watch import HISTORY_WAIT_S
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftbook.client.account_state import AccountState
+from raftbook.client.live.account_state import AccountState
 from raftbook.client.watch import HISTORY_WAIT_S, Watch, _back_off
 from raftbook.errors import ProblemError, UnreachableError
 

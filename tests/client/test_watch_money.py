@@ -8,8 +8,8 @@ from itertools import islice
 import pytest
 
 import raftbook
-from raftbook.client.account_state import AccountState, Money
-from raftbook.client.feed import Feed
+from raftbook.client.live.account_state import AccountState, Money
+from raftbook.client.live.feed import Feed
 from tests.client.test_watch_against_reads import cut, fund
 
 

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.feed import RECONNECT_TIMEOUT_S, Feed
+from raftbook.client.live.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from tests.client.test_watch import BID, current, now, trade
 from tests.client.test_watch_against_reads import INSTRUMENTS

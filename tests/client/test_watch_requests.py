@@ -9,8 +9,8 @@ from unittest.mock import patch
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.account_state import AccountState
-from raftbook.client.transport.outcomes import Doubt
+from raftbook.client.live.account_state import AccountState
+from raftbook.client.policy.outcomes import Doubt
 from raftbook.errors import ProblemError
 from tests.client.test_watch import current
 

@@ -12,7 +12,7 @@ import pytest
 
 import raftbook
 from raftbook.client import Asset
-from raftbook.client.arguments import Forwarded, as_document
+from raftbook.client.values.arguments import Forwarded, as_document
 from raftbook.errors import InvalidCommandError, ProblemError
 from tests.client.commands import new, numbered
 from tests.support.large_reads import read_by_children

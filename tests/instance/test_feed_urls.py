@@ -8,7 +8,7 @@ from contextlib import aclosing
 import pytest
 from structlog.testing import capture_logs
 
-from raftbook.client.transport.nodes import unreachable
+from raftbook.client.policy.nodes import unreachable
 from raftbook.errors import UnreachableError
 from raftbook.instance import tape_reader
 from raftbook.instance.venue import Venue

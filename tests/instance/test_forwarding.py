@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from raftbook.client.transport.nodes import unreachable
+from raftbook.client.policy.nodes import unreachable
 from raftbook.errors import NoNodeError, UnreachableError
 from tests.client.commands import new
 from tests.instance.conftest import refusal

@@ -7,7 +7,7 @@ from contextlib import aclosing
 
 import pytest
 
-from raftbook.client.transport.feed_streams import FeedStreams
+from raftbook.client.live.feed_streams import FeedStreams
 from raftbook.serving.service.feeds.delivery import Delivery
 from tests.support.silent_links import silenced
 from tests.support.slow_link import slow_link

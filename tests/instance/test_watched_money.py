@@ -7,7 +7,7 @@ from contextlib import aclosing
 
 import pytest
 
-from raftbook.client.account_state import Money
+from raftbook.client.live.account_state import Money
 from tests.client.test_watch import current
 from tests.client.test_watch_against_reads import INSTRUMENTS, Dice, assert_money_equals_reads
 from tests.instance.test_checkpoints import log_time_passes  # noqa: F401 (a fixture)

@@ -34,7 +34,7 @@ from cli.display.venue import TRANSFERS
 from raftbook.vocabulary.commands import WaiveReferences
 
 if TYPE_CHECKING:
-    from raftbook.client.tables import Table
+    from raftbook.client.values.tables import Table
 
 app = typer.Typer()
 history_app = typer.Typer(

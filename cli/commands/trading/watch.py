@@ -15,7 +15,7 @@ from cli.display.output import OutputFormat, print_json
 
 if TYPE_CHECKING:
     from raftbook.client import FeedMessage, RaftbookClient
-    from raftbook.client.feed import Feed
+    from raftbook.client.live.feed import Feed
 
 app = typer.Typer()
 

@@ -45,8 +45,8 @@ from cli.extras.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.systems import state_folder
-from raftbook.client.arguments import ID_FIELDS, named_order_ids
-from raftbook.client.pipelining import MAY_BE_OWN_COPY, retried
+from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, retried
+from raftbook.client.values.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.extras.files.orders.lines import Line
 from raftbook.formats.json import value_of_field
@@ -242,7 +242,7 @@ class BulkSubmission:
 
     def broken_off(self, sent: int) -> OutcomeUnknownError:
         """Records the first `sent` unanswered commands as lost. Returns an error that tells the user how to resume."""
-        from raftbook.client.outgoing import LIFETIME_S, may_be_repeated
+        from raftbook.client.sending.outgoing import LIFETIME_S, may_be_repeated
 
         lost = self.under_way[:sent]
         for command in lost:

@@ -24,7 +24,7 @@ import msgspec
 
 from cli.display.errors import WrongUsageError, tell
 from raftbook.basics.systems import read_when_ready
-from raftbook.client.arguments import ID_FIELDS, named_order_ids
+from raftbook.client.values.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.files.orders.lines import Line, with_decided_numbers
 from raftbook.extras.files.orders.reader import OrderFileReader

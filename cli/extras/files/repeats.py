@@ -13,8 +13,8 @@ from msgspec import UNSET
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError
 from raftbook.basics.line_numbers import lines_named
-from raftbook.client.arguments import ID_FIELDS, named_order_ids, path_of_order
-from raftbook.client.pipelining import retried
+from raftbook.client.sending.pipelining import retried
+from raftbook.client.values.arguments import ID_FIELDS, named_order_ids, path_of_order
 from raftbook.errors import ProblemError
 from raftbook.formats.json import value_of_field
 

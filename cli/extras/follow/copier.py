@@ -15,9 +15,9 @@ from cli.extras.follow.lag import Lag
 from cli.extras.follow.tables import EXACT, GAPS, LEVELS, VERSION, Holding, Missed, Position, holdings_in, rows_of
 from raftbook.client import RaftbookClient
 from raftbook.client.following import POLL_S, next_stretch, resumes_at
-from raftbook.client.transport.answers import Answer
-from raftbook.client.transport.backoff import backoff_s, failures_after
-from raftbook.client.transport.nodes import is_wrong_cluster, may_serve_later
+from raftbook.client.policy.backoff import backoff_s, failures_after
+from raftbook.client.policy.nodes import is_wrong_cluster, may_serve_later
+from raftbook.client.values.answers import Answer
 from raftbook.errors import (
     DatabaseAwayError,
     DatabaseRefusalError,

@@ -8,12 +8,12 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from itertools import count
 from typing import Final
 
-from raftbook.client.transport.backoff import backoff_s
-from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.policy.backoff import backoff_s
+from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.policy.nodes import Nodes
+from raftbook.client.policy.pacing import LONGEST_THROTTLE_S
+from raftbook.client.policy.slots import first_of
 from raftbook.client.transport.http import HttpExchange
-from raftbook.client.transport.nodes import Nodes
-from raftbook.client.transport.pacing import LONGEST_THROTTLE_S
-from raftbook.client.transport.slots import first_of
 from raftbook.errors import RaftbookError
 
 SUSPECT_S: Final = 1.0

@@ -18,7 +18,7 @@ from websockets.exceptions import ConcurrencyError
 from websockets.frames import CloseCode, apply_mask  # type: ignore[attr-defined]  # The one in C, if there is one.
 from websockets.protocol import OPEN
 
-from raftbook.client.transport.timeouts import TIMEOUT_STEPS
+from raftbook.client.policy.timeouts import TIMEOUT_STEPS
 
 MAX_MESSAGE_BYTES: Final = 64 << 20
 """The size limit of a message. It is far more than a book of a million orders needs."""

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import count, cycle, islice
 from typing import Any, Final
 
-from raftbook.client.arguments import as_document
+from raftbook.client.values.arguments import as_document
 from raftbook.extras.bench.kit.large_requests import (
     ask,
     ask_binance,

@@ -13,10 +13,10 @@ from random import Random
 from typing import Final
 
 from raftbook.client import RaftbookClient
-from raftbook.client.documents import Report
-from raftbook.client.feed import Feed
-from raftbook.client.local_book import LiveBook
-from raftbook.client.session import Session
+from raftbook.client.live.feed import Feed
+from raftbook.client.live.local_book import LiveBook
+from raftbook.client.sending.session import Session
+from raftbook.client.values.documents import Report
 from raftbook.extras.bench.instances import measure_costs
 from raftbook.extras.bench.kit.measurement import (
     SYMBOL,

@@ -15,7 +15,7 @@ from raftbook.errors import BusyError, ProblemError
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import Report
+    from raftbook.client.values.documents import Report
 
 RENEW_S: Final = 2
 LEASE_S: Final = 8

@@ -14,14 +14,14 @@ from dataclasses import dataclass, field
 from decimal import ROUND_UP, Decimal
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from raftbook.client.transport.backoff import backoff_s, failures_after
+from raftbook.client.policy.backoff import backoff_s, failures_after
 from raftbook.errors import InvalidCommandError, OrdersRefusedError, ProblemError, RaftbookError
 from raftbook.extras.maker import rule
 from raftbook.extras.maker.lease import GUARD_S, LEASE_S, Lease
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import Instrument, Position, Question
+    from raftbook.client.values.documents import Instrument, Position, Question
 
 _Answer = TypeVar("_Answer")
 _LABEL: Final = "raftbook-maker"

@@ -18,7 +18,7 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Instrument
+    from raftbook.client.values.documents import Instrument
 
 LEVELS: Final = 12
 """The maximum number of the maker's orders on one side of a book."""

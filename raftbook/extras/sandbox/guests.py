@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, Side, TradingStatus
 
 if TYPE_CHECKING:
     from raftbook.client import RaftbookClient
-    from raftbook.client.documents import ReadOptions, Trade
+    from raftbook.client.values.documents import ReadOptions, Trade
 
 GUARD_S: Final = 10
 """The maker's `cancel_after` timeout: the exchange cancels its orders after this much silence."""

@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
 from msgspec import Meta, Struct
 
 from raftbook.basics.near_names import nearest
-from raftbook.client.arguments import ID_FIELDS, named_order_ids
+from raftbook.client.values.arguments import ID_FIELDS, named_order_ids
 from raftbook.cluster.config.cluster import ClusterName
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.formats.json import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field

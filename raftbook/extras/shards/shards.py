@@ -14,9 +14,9 @@ from typing import Any, Final, cast
 import httpx2
 
 from raftbook.client import RaftbookClient
-from raftbook.client.arguments import path_of_order
 from raftbook.client.connection import connection_of
 from raftbook.client.transport.authentication import steady_ns
+from raftbook.client.values.arguments import path_of_order
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.extras.shards.shard_map import Element, OrderName, Routed, Shard, ShardMap, join, split
 from raftbook.formats.json import Json

@@ -11,10 +11,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from raftbook.client.outgoing import Outgoing
-from raftbook.client.sender import Context
-from raftbook.client.transport.failures import LostAnswerError, lost_if_taken
-from raftbook.client.transport.nodes import Nodes, unreachable
+from raftbook.client.policy.failures import LostAnswerError, lost_if_taken
+from raftbook.client.policy.nodes import Nodes, unreachable
+from raftbook.client.sending.outgoing import Outgoing
+from raftbook.client.sending.sender import Context
 from raftbook.errors import BusyError, NotEnabledError, ProblemError, RaftbookError
 from raftbook.extras.simulator.mix import random_of
 from raftbook.extras.simulator.sending_checks import Traced
@@ -34,7 +34,7 @@ from raftbook.vocabulary.stamps import Stamp
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Report
+    from raftbook.client.values.documents import Report
 
 DELAYS_S: Final = (0.0005, 0.0005, 0.02)
 LATE_S: Final = (0.01, 0.1, 1.0, 4.0, 10.0)

@@ -6,15 +6,15 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from raftbook.client.batch_sender import ROUND_PAUSE_S, BatchSender, PlannedRequest, Terms
-from raftbook.client.outgoing import Outgoing, with_not_after
-from raftbook.client.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
-from raftbook.client.transport.failures import LostAnswerError
+from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, PlannedRequest, Terms
+from raftbook.client.sending.outgoing import Outgoing, with_not_after
+from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
 from raftbook.errors import RaftbookError, UnreachableError
 from raftbook.extras.simulator.client_link import ClientLink, Message, copy_of
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Report
+    from raftbook.client.values.documents import Report
 
 TIMER_S: Final = 0.001
 """The time by which every simulated timer fires late."""

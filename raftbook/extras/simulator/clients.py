@@ -12,9 +12,9 @@ from itertools import count, islice
 from random import Random
 from typing import Final, NamedTuple
 
-from raftbook.client.batch_sender import Mode, Terms
-from raftbook.client.sender import Numbering
-from raftbook.client.transport.nodes import Nodes
+from raftbook.client.policy.nodes import Nodes
+from raftbook.client.sending.batch_sender import Mode, Terms
+from raftbook.client.sending.sender import Numbering
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.extras.simulator.adjustment_workload import AdjustmentFlow
 from raftbook.extras.simulator.client_link import ClientLink

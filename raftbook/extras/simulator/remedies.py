@@ -13,7 +13,7 @@ from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
 from raftbook.basics.child_processes import spawning
-from raftbook.client.sender import Sender
+from raftbook.client.sending.sender import Sender
 from raftbook.cluster.member import cluster_identity, proposer, storage_folder
 from raftbook.cluster.member.clocks import Clocks
 from raftbook.cluster.member.gossip import Gossip

@@ -12,9 +12,9 @@ from typing import Any, ClassVar
 from msgspec import Raw
 
 from raftbook.client import Feed, Session
-from raftbook.client.arguments import Forwarded
-from raftbook.client.outgoing import LIFETIME_S, with_not_after
+from raftbook.client.sending.outgoing import LIFETIME_S, with_not_after
 from raftbook.client.transport.authentication import steady_ns
+from raftbook.client.values.arguments import Forwarded
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.formats.json import command_to_json, fields_from_json
 from raftbook.formats.json.commands import json_from_fields

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import count, pairwise
 
 from raftbook.client import RaftbookClient
-from raftbook.client.outgoing import LIFETIME_S
+from raftbook.client.sending.outgoing import LIFETIME_S
 from raftbook.errors import OutcomeUnknownError, RaftbookError
 from raftbook.security.signing import format_key
 from tests.client.lives.venue import INSTANCE_KEY, INSTANCE_URL

@@ -12,7 +12,7 @@ from itertools import count
 from pathlib import Path
 from unittest.mock import patch
 
-from raftbook.client.transport.nodes import Nodes
+from raftbook.client.policy.nodes import Nodes
 from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.commands import AddAsset
 from tests.client.lives import troubles

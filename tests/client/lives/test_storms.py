@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftbook.client.transport.failover_policy import FailoverPolicy
+from raftbook.client.policy.failover_policy import FailoverPolicy
 from tests.client.lives.participant import PARTS
 from tests.client.lives.storm import Storm
 from tests.client.lives.test_lives import kinds_of_violations

@@ -9,8 +9,8 @@ from random import Random
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.client.policy.nodes import unreachable
 from raftbook.client.transport import authentication
-from raftbook.client.transport.nodes import unreachable
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError
 from raftbook.extras.maker.lease import GUARD_S, LEASE_S
 from raftbook.extras.maker.maker import Maker

@@ -8,8 +8,8 @@ import cbor2
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.arguments import path_of_order
-from raftbook.client.transport.nodes import may_have_been_taken
+from raftbook.client.policy.nodes import may_have_been_taken
+from raftbook.client.values.arguments import path_of_order
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.extras.shards.shards import problem_from
 from raftbook.security.signing import format_key

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 import httpx2
 import pytest
 
-from raftbook.client import batch_sender
+from raftbook.client.sending import batch_sender
 from raftbook.client.transport import authentication
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy

@@ -6,8 +6,8 @@ from itertools import count
 
 import pytest
 
-from raftbook.client.batch_sender import Mode, Terms
-from raftbook.client.sender import Numbering
+from raftbook.client.sending.batch_sender import Mode, Terms
+from raftbook.client.sending.sender import Numbering
 from raftbook.extras.simulator.client_link import ClientLink
 from raftbook.extras.simulator.client_shells import BatchShell
 from raftbook.extras.simulator.sending_checks import Call, Traced, check_calls

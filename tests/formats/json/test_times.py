@@ -7,7 +7,7 @@ from datetime import UTC, date, datetime
 import pytest
 
 from cli.common import options
-from raftbook.client.arguments import as_document, times
+from raftbook.client.values.arguments import as_document, times
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.iso_times import parse_bound
 

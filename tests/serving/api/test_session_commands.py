@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 import raftbook
-from raftbook.client import documents
+from raftbook.client.values import documents
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.binary import SUBPROTOCOL

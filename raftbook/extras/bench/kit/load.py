@@ -25,7 +25,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from raftbook.client.arguments import as_document
+from raftbook.client.values.arguments import as_document
 from raftbook.cluster.offline.node_folder import where_zeros_begin
 from raftbook.engine import CancelOrder, Command, NewOrder, ReplaceOrder
 from raftbook.extras.bench.kit.measurement import (

@@ -14,7 +14,7 @@ from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Side, TradingStatus
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Book, Order
+    from raftbook.client.values.documents import Book, Order
 
 _LEVELS: Final = 10
 _QUOTES_IN_MONEY: Final = 50

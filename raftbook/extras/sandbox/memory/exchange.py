@@ -16,12 +16,20 @@ from typing import TYPE_CHECKING, Any, Final, Self
 
 from msgspec import UNSET
 
-from raftbook.client.arguments import CommandLike, NumberLike, TimeLike, checked_commands, shortened, texts, times
 from raftbook.client.blocking import Blocking, SyncClient
 from raftbook.client.connection import connection_of
-from raftbook.client.own_ids import AccountLike
-from raftbook.client.pipelining import check_window
-from raftbook.client.plain_values import plain
+from raftbook.client.sending.pipelining import check_window
+from raftbook.client.values.arguments import (
+    CommandLike,
+    NumberLike,
+    TimeLike,
+    checked_commands,
+    shortened,
+    texts,
+    times,
+)
+from raftbook.client.values.own_ids import AccountLike
+from raftbook.client.values.plain_values import plain
 from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.config.cluster_file import load_config, parse_config
 from raftbook.extras.sandbox.memory.link import MemoryClient
@@ -30,7 +38,7 @@ from raftbook.extras.sandbox.memory.market import Market
 from raftbook.extras.sandbox.memory.service import MemoryService
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Report
+    from raftbook.client.values.documents import Report
 
 START: Final = "2026-01-01T00:00:00Z"
 _END_NS: Final = 9 * 10**18

@@ -12,16 +12,16 @@ import msgspec
 from websockets.frames import Frame
 from websockets.protocol import Protocol, Side
 
-from raftbook.client.batch_sender import Mode
 from raftbook.client.client import RaftbookClient
 from raftbook.client.connection import ClusterConnection
-from raftbook.client.outgoing import Outgoing, outcome_unknown
-from raftbook.client.own_account import OwnAccount
-from raftbook.client.transport.answers import Answer, answer_of, refusal
+from raftbook.client.policy.nodes import Nodes, may_have_been_taken
+from raftbook.client.sending.batch_sender import Mode
+from raftbook.client.sending.outgoing import Outgoing, outcome_unknown
+from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
-from raftbook.client.transport.nodes import Nodes, may_have_been_taken
 from raftbook.client.transport.stream_connection import Message, StreamConnection, StreamEndedError, Streams, encoded
+from raftbook.client.values.answers import Answer, answer_of, refusal
 from raftbook.errors import UnreachableError
 from raftbook.extras.sandbox.memory.calls import Calls
 from raftbook.extras.sandbox.memory.service import NODE, MemoryService
@@ -31,7 +31,7 @@ from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
 
 if TYPE_CHECKING:
-    from raftbook.client.documents import Report
+    from raftbook.client.values.documents import Report
 
 URL: Final = f"http://{NODE.api_address}"
 

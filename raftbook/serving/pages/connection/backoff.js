@@ -1,4 +1,4 @@
-// The one rule for loops that repeat a failed request by themselves, as in raftbook/client/transport/backoff.py.
+// The one rule for loops that repeat a failed request by themselves, as in raftbook/client/policy/backoff.py.
 // The pause doubles with each failure in a row, up to a limit. A random share of it, from half to all, is taken.
 
 const LONGEST_MS = 8_000;

@@ -1,6 +1,6 @@
 // One command on its way to the exchange: when a copy of it may be sent, and what to tell in the end. A node may die before it
 // answers; then nobody knows whether it took the command. The rules are those of the Python client
-// (raftbook/client/submitting.py). Nothing here sends or waits.
+// (raftbook/client/sending/submitting.py). Nothing here sends or waits.
 
 /** A command may be executed for this long after it was entered. Every copy of it carries the same end. */
 export const LIFETIME_MS = 5_000;

@@ -17,7 +17,7 @@ from cli.display.render import ORDERS
 from cli.display.spreadsheet import print_orders
 from cli.display.tables import FittingTable
 from raftbook.client import RaftbookClient
-from raftbook.client.arguments import path_of_order
+from raftbook.client.values.arguments import path_of_order
 from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.json import command_from_json
 from raftbook.serving.process.node_app import NodeApp

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from raftbook.client.sender import RETRY_S
+from raftbook.client.sending.sender import RETRY_S
 from raftbook.errors import OutcomeUnknownError
 from raftbook.extras.local_cluster.ledger import Ledger
 from raftbook.formats.json import command_from_fields

@@ -1,0 +1,217 @@
+"""Sends the requests that a BatchSender plans, and passes the answers back to it (SENDING.md)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final, cast
+
+from raftbook.client.policy.failures import LostAnswerError, is_cancellation, lost_if_taken, no_slot
+from raftbook.client.policy.loops import PerLoop
+from raftbook.client.policy.nodes import Nodes
+from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, Mode, PlannedRequest, Terms
+from raftbook.client.sending.order_lines import Lines
+from raftbook.client.sending.outgoing import Outgoing, failure_of, runs_of, with_not_after
+from raftbook.client.sending.pending import PendingCommands
+from raftbook.client.sending.sender import ANSWER_S, RETRY_S, Context
+from raftbook.client.sending.strays import Cancel, cancels_by_sender
+from raftbook.client.transport.health import watching
+from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.search import check_address
+from raftbook.client.transport.stream_connection import encoded
+from raftbook.client.values.answers import unexpected_answer
+from raftbook.client.values.arguments import named_order_ids
+from raftbook.client.values.tables import documents_of
+from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+
+if TYPE_CHECKING:
+    from raftbook.client.values.documents import Report
+
+CANCEL_SLOT_WAIT_S: Final = 1.0
+"""The longest time that a cancel waits for one of the slots that all calls share. It then uses a reserved slot."""
+_CANCELS: Final = ("cancel", "cancel_all", "cancel_after")
+STRAYS_PER_REQUEST: Final = 1_000
+FIRST_COPIES_S: Final = 1.0
+"""The time limit for fetching the reports of earlier copies. After it, the caller gets the last copy's report."""
+
+
+def context_of(http: HttpExchange, nodes: Nodes) -> Context:
+    return Context(nodes, asyncio.get_running_loop().time, http.clock.now_ns, http.takes_stamps, http.outcomes)
+
+
+class Submitting:
+    """Does the I/O of calls and pipelines. A call with one command takes a line if it can, and all else takes HTTP."""
+
+    def __init__(
+        self, http: HttpExchange, nodes: Nodes, pending: PendingCommands, lines: PerLoop[Lines] | None = None
+    ) -> None:
+        self._http, self._nodes, self._pending, self._lines = http, nodes, pending, lines
+
+    def open_sender(self, terms: Terms, name: int | None = None) -> BatchSender:
+        """Returns the BatchSender of one call, for `close_sender`. It stamps under `name`, unless another call does so.
+
+        Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
+        higher stamp number could then keep them from ever running.
+        """
+        numbering = None if terms.mode is Mode.ONCE else self._pending.take_numbering(name)
+        return BatchSender(context_of(self._http, self._nodes), numbering, terms)
+
+    def close_sender(self, sender: BatchSender) -> None:
+        for command in () if sender.is_idle else sender.open_commands:  # The call was canceled.
+            sender.note_outcome(command)
+        if sender.numbering is not None:
+            self._pending.give_back(sender.numbering)
+
+    async def call(
+        self, documents: Sequence[Mapping[str, object]], terms: Terms, name: int | None = None
+    ) -> list[Report]:
+        """Runs one call from its place in the queue to its reports. See `submit_many` and `submit_once`."""
+        commands = [Outgoing(document) for document in documents]
+        for command in commands:
+            if "valid_for_s" in command.given and terms.mode is Mode.CALL:  # It counts from the call.
+                command.given = with_not_after(command.given, self._http.clock.now_ns())
+        slots, limit_s = self._pending.slots.get(), max(terms.wait_s, terms.busy_s, terms.timeout_s)
+        only_cancels = all(document.get("op") in _CANCELS for document in documents)
+        if not await slots.take(CANCEL_SLOT_WAIT_S if only_cancels else limit_s):
+            slots = self._pending.slots_of_cancels.get()
+            if not (only_cancels and await slots.take(limit_s)):
+                raise no_slot(limit_s)
+        sender = self.open_sender(terms, name)
+        try:
+            sender.extend(commands)
+            while not sender.is_idle:
+                if not await self.send_next(sender) and not await self.follow_next(sender):
+                    await asyncio.sleep(sender.pause_s or 0.0)
+            await self.fetch_earlier_copies(commands)
+            if sender.failure is None:
+                slots.window.widen()
+        except BaseException as error:
+            if is_cancellation(error):
+                raise
+            sender.give_up_all(error)
+        finally:
+            self.close_sender(sender)
+            slots.give_back()
+        if sender.failure is not None:
+            raise failure_of(commands, sender.failure)
+        return cast("list[Report]", [command.report for command in commands])
+
+    async def cancel_strays(
+        self, documents: Sequence[Mapping[str, object]], reports: Sequence[Report], terms: Terms
+    ) -> None:
+        """Cancels by id the strays that each `cancel_all` among these executed commands may have missed."""
+        outcomes = self._http.outcomes
+        for document, report in zip(documents, reports, strict=True):
+            if document.get("op") == "cancel_all" and report["status"] == "accepted":
+                strays = [one for one in outcomes.strays.copy() if outcomes.may_run_after(one, [report])]
+                groups = cancels_by_sender(document, strays).items()
+                work = (self._cancel_strays_of(name, cancels, terms) for name, cancels in groups)
+                if not all(await asyncio.gather(*work)):
+                    raise OutcomeUnknownError(
+                        "the open orders were canceled, but orders of this client's canceled calls may still enter the "
+                        "book until their time limit; call cancel_all again",
+                        client_order_ids=named_order_ids(cancel for _, cancels in groups for _, cancel in cancels),
+                    )
+        outcomes.forget_strays(self._http.clock.now_ns())
+
+    async def _cancel_strays_of(self, name: int | None, cancels: list[Cancel], terms: Terms) -> bool:
+        """Repeats the cancels until no stray can run after its own. Returns False if that takes longer than `wait_s`.
+
+        One round is enough if the cancels get the strays' sender, since no lower number runs after them.
+        """
+        clock, may_run_after = asyncio.get_running_loop().time, self._http.outcomes.may_run_after
+        deadline = clock() + terms.wait_s
+        while True:
+            batch, cancels = cancels[:STRAYS_PER_REQUEST], cancels[STRAYS_PER_REQUEST:]
+            with suppress(RaftbookError):
+                reports = await self.call([cancel for _, cancel in batch], terms._replace(batch=len(batch)), name)
+                if all(one.get("reason") != "submission_expired" for one in reports):
+                    batch = [one for one in batch if may_run_after(one[0], reports)]
+            if not (cancels := cancels + batch) or clock() > deadline:
+                return not cancels
+            await asyncio.sleep(RETRY_S if batch else 0)
+
+    async def send_next(self, sender: BatchSender) -> bool:
+        """Sends the next batch. Returns False if there is none to send now."""
+        if not sender.is_idle and self._pending.hold_up(url := sender.choose_node()):
+            if sender.pause_s:
+                return False
+            outcome: bool | UnreachableError | ProblemError
+            try:
+                await check_address(self._http, self._nodes, url, sender.hold_s + ANSWER_S)
+                outcome = await self._pending.wait_watching(url, sender.hold_s, self._nodes)
+            except (UnreachableError, ProblemError) as error:
+                outcome = error
+            sender.was_held(outcome, has_majority=self._pending.has_majority)
+            return True
+        return await self._exchange(sender, sender.next_post())
+
+    async def follow_next(self, sender: BatchSender) -> bool:
+        """Asks for the oldest pending reports. Returns False if there are none."""
+        return await self._exchange(sender, sender.next_follow())
+
+    async def _exchange(self, sender: BatchSender, request: PlannedRequest | None) -> bool:
+        """Sends a request, if there is one, and passes its reports or its error to the sender."""
+        if request is None:
+            return False
+        http, nodes, url, is_post = self._http, self._nodes, request.url, request.follows is None
+        try:
+            await check_address(http, nodes, url, request.timeout_s)
+            lines = self._lines if is_post and sender.terms.mode is Mode.CALL and len(request.commands) == 1 else None
+            if lines is not None and (report := await lines.get()[url].submit(request, nodes)):
+                reports = [report]
+            else:
+                async with watching(http, nodes, url, interrupts=request.may_be_dropped):
+                    reports = await self._over_http(request, sender.terms.busy_s)
+        except Exception as error:  # noqa: BLE001 (the sender decides)
+            sender.heard(request, error)
+            if isinstance(error, ProblemError) and error.status == 429 and (slots := self._pending.slots.get()).running:
+                slots.window.narrow(slots.running)
+            if not is_post:
+                await asyncio.sleep(ROUND_PAUSE_S)
+        else:
+            sender.heard(request, reports)
+            if is_post and sender.terms.mode is not Mode.CALL and request.commands[0].stamp is None:
+                self._pending.note(url, request.commands)
+        return True
+
+    async def _over_http(self, request: PlannedRequest, busy_s: float = 0.0) -> list[Report]:
+        """Posts the commands of a request, or asks for their reports.
+
+        An error response after which posted commands may still run is raised as LostAnswerError.
+        """
+        url, commands, wait_s, timeout_s, follows, *_ = request
+        parameters, ask = {"wait_s": f"{wait_s:.3f}"}, partial(self._http.request, url, timeout_s=timeout_s)
+        if follows is not None:
+            path = "/v1/submissions/{}/{}".format(*follows)
+            answer = await ask("GET", path, {"count": str(len(commands)), **parameters}, busy_timeout_s=busy_s)
+        else:
+            parameters = parameters if wait_s > 0 else {"wait": "pending"}
+            if commands[0].stamp is not None:
+                parameters["stamp"] = commands[0].stamp.text()
+            body = encoded([command.document for command in commands])
+            try:
+                answer = await ask("POST", "/v1/commands", parameters, body, leaves_by=request.leaves_by)
+            except ProblemError as problem:
+                raise lost_if_taken(url, problem) from problem.__cause__
+        reports = cast("list[Report]", documents_of(answer))
+        if len(reports) != len(commands) or not all("status" in report for report in reports):
+            raise unexpected_answer(url, 200)
+        self._nodes.heard(answer.log_index)
+        return reports
+
+    async def fetch_earlier_copies(self, commands: Sequence[Outgoing]) -> None:
+        """Replaces the report of each resent command with that of an earlier copy, if that copy decided the outcome.
+
+        It asks the current node, for at most FIRST_COPIES_S.
+        """
+        if runs := runs_of((copy, one) for one in commands if one.copies for copy in one.earlier_copies):
+            with suppress(Exception):  # After any failure, the commands keep the reports that they have.
+                async with asyncio.timeout(FIRST_COPIES_S):
+                    for first, run in runs.items():
+                        with suppress(UnreachableError, LostAnswerError, ProblemError):
+                            request = PlannedRequest(self._nodes.current, run, 0, FIRST_COPIES_S, first, 0)
+                            for command, report in zip(run, await self._over_http(request), strict=True):
+                                command.heard_of_copy(report)

@@ -1,0 +1,132 @@
+"""Live books and the blocking client save work, and a program notices nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import queue
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+import raftbook
+from raftbook.client import LiveBook
+from raftbook.client.sending.sender import Sender
+from raftbook.errors import BusyError, InvalidCommandError, UnreachableError
+from tests.client.commands import new, numbered
+from tests.client.two_nodes import PATIENCE_S
+
+
+def noted(monkeypatch, owner, name):
+    """Returns a list that gets the first argument of each call of this method."""
+    arguments, method = [], getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda self, one, *rest: arguments.append(one) or method(self, one, *rest))
+    return arguments
+
+
+async def test_a_live_book_gets_one_merged_update_for_a_batch_of_orders(client):
+    async with client.local_book("ACME") as book, client.feed("book", "ACME") as feed:
+        first = (await anext(feed))["sequence"] + 1
+        with pytest.MonkeyPatch.context() as patch:
+            received = noted(patch, type(book._feed._continuity), "judge")
+            await client.submit_many(numbered(30))
+            await book.wait_until(lambda book: book.bids == [("100.25", "150")])
+        assert len(received) == 1
+        assert [(await anext(feed))["sequence"] for _ in range(30)] == list(range(first, first + 30))
+
+
+async def test_a_live_book_gets_updates_without_a_conflation_delay(client, monkeypatch):
+    applied = noted(monkeypatch, LiveBook, "apply")
+    async with client.local_book("ACME") as book, client.session() as session:
+        began_at = asyncio.get_running_loop().time()
+        for count, order in enumerate(numbered(10), 2):
+            await session.submit(order)
+            await book.wait_until(lambda _, count=count: len(applied) == count)
+        assert asyncio.get_running_loop().time() - began_at < 0.005, "virtual time passes only for turns and timers"
+
+
+def in_one_dict(prefix, count):
+    order = new("")
+    for number in range(count):
+        order["client_order_id"] = f"{prefix}{number}"
+        yield order
+
+
+async def test_the_input_of_a_pipeline_may_reuse_one_dict(client):
+    ids = [report["order"]["client_order_id"] async for _, report in client.pipeline(in_one_dict("r", 3))]
+    assert ids == ["r0", "r1", "r2"]
+
+
+def test_a_blocking_pipeline_switches_threads_once_per_batch_and_not_once_per_order(served, monkeypatch):
+    with raftbook.connect(served.first) as client:
+        waits = noted(monkeypatch, type(client._runner), "run")
+        assert len(list(client.pipeline([new(f"list{number}") for number in range(200)]))) == 200
+        assert len(waits) < 10
+        jobs = noted(monkeypatch, ThreadPoolExecutor, "submit")
+        ids = [report["order"]["client_order_id"] for _, report in client.pipeline(in_one_dict("g", 50))]
+        assert len(jobs) < 10
+        assert ids == [f"g{number}" for number in range(50)]
+
+
+def test_a_generator_that_feeds_a_pipeline_can_wait_for_each_report(served):
+    answered, threads = queue.SimpleQueue(), set()
+
+    def quotes():
+        for number in range(3):
+            threads.add(threading.current_thread())
+            yield new(f"w{number}")
+            assert answered.get(timeout=PATIENCE_S) == number
+        yield new("last")
+        raise KeyError
+
+    with raftbook.connect(served.first) as client, pytest.raises(KeyError):
+        [answered.put(position) for position, _ in client.pipeline(quotes())]
+    assert answered.get_nowait() == 3
+    assert [thread.name for thread in threads] == ["raftbook input_0"]
+
+
+def test_a_pipeline_reads_its_input_at_most_one_command_beyond_its_send_window(served):
+    numbers = itertools.count()
+    with raftbook.connect(served.first) as client:
+        reports = client.pipeline((new(f"e{number}") for number in numbers), window=10, batch=5)
+        next(reports)
+        client.book("ACME")
+        reports.close()
+    assert next(numbers) <= 5 + 10 + 1
+
+
+@contextmanager
+def held_loop(client):
+    free = threading.Event()
+    client._runner._loop.call_soon_threadsafe(free.wait, PATIENCE_S)
+    try:
+        yield
+    finally:
+        free.set()
+
+
+def test_a_blocking_session_enforces_max_outstanding_and_validates_commands_during_a_burst(served, monkeypatch):
+    monkeypatch.setattr("raftbook.client.blocking._BURST_S", 60)
+    with raftbook.connect(served.first) as client:
+        with client.session(max_outstanding=6) as session:
+            monkeypatch.setattr(Sender, "take", lambda _: [])
+            commands = iter(in_one_dict("s", 3))
+            sent = [session.send(next(commands))]
+            with held_loop(client):
+                with pytest.raises(InvalidCommandError):
+                    session.send(new("bad", price=object()))
+                sent += map(session.send, commands)
+                assert session._original.outstanding == 1
+            assert session.outstanding == 3
+            sent += map(session.send, in_one_dict("t", 3))
+            with pytest.raises(BusyError):
+                session.send(new("t3"))
+            monkeypatch.undo()
+            client._runner.call(session._original._has_work.set)
+        assert [one.result()["order"]["client_order_id"] for one in sent] == ["s0", "s1", "s2", "t0", "t1", "t2"]
+        with pytest.raises(UnreachableError, match="session is closed"):
+            session.send(new("late"))
+    with pytest.raises(RuntimeError, match="client is closed"):
+        session.send(new("later"))
