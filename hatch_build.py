@@ -9,8 +9,6 @@ RAFTBOOK_COMPILED=1 fails where it cannot compile, and RAFTBOOK_COMPILED=0 does 
 what was done.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import re

@@ -5,8 +5,6 @@ It shows RAFTBOOK_CERT_FILE, with RAFTBOOK_CERT_KEY_FILE, to a node that require
 It does not use /readyz, which fails while there is no leader: restarting a node would not help then.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 import sys

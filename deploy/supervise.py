@@ -4,8 +4,6 @@
 Docker restarts a container after every exit code, but a person should first look at a node that has halted.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

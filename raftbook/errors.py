@@ -45,13 +45,8 @@ A refusal is an event with a reason (vocabulary/events.py), and only `raftbook.a
 mistake is an assertion, and halts the node.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
-    from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 
 class RaftbookError(Exception):

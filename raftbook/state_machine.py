@@ -13,8 +13,6 @@ started from snapshots. An entry that cannot be decoded executes nothing and doe
 chain like an entry without events.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final

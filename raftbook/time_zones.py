@@ -1,7 +1,5 @@
 """Looks up the time zone of a schedule, before the command enters the log. The engine knows only the offsets."""
 
-from __future__ import annotations
-
 import re
 import zoneinfo
 from bisect import bisect_left

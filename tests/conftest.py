@@ -1,7 +1,5 @@
 """What all tests share: their tiers, how Hypothesis runs, where the real order flow is, and the option `--rewrite`."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Who may import whom, and what may not be imported at all. The order of the folders is that of ARCHITECTURE.md."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import defaultdict
@@ -164,6 +162,7 @@ ENTRY_POINTS = {
         "raftbook.client",
         "raftbook.client.values.refusals",
         "raftbook.errors",
+        "raftbook.sandbox",
         "raftbook.instance.handle",
         "raftbook.extras.sandbox.memory.exchange",
     },
@@ -172,7 +171,7 @@ ENTRY_POINTS = {
     "raftbook.formats.price_files": {f"raftbook.extras.files.prices.{name}" for name in ("recording", "symbols")},
     "raftbook.serving.extras": {
         *(f"{BINANCE}.api", f"{FIX}.acceptor", "raftbook.extras.classroom.endpoint"),
-        *(f"{API}.http.endpoint", "raftbook.serving.server.entrance", "raftbook.serving.service.on_node"),
+        f"{API}.http.endpoint",
     },
 }
 """These import upwards, and only when they are asked to."""
@@ -363,3 +362,22 @@ def test_the_check_detects_forbidden_imports(name, source, wrong):
 def test_the_files_of_the_heart_exist():
     section = (ROOT / "raftbook/ARCHITECTURE.md").read_text().split("\n## The heart\n")[1].split("\n## ")[0]
     assert [(ROOT / "raftbook" / name).is_file() for name in re.findall(r"`([\w/]+\.py)`", section)] == [True] * 7
+
+
+def is_lazy(node: ast.AST) -> bool:
+    return isinstance(node, ast.Import | ast.ImportFrom) and bool(node.is_lazy)
+
+
+def imports_for_type_checkers(node: ast.AST) -> bool:
+    is_block = isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"
+    return is_block and any(isinstance(one, ast.Import | ast.ImportFrom) for one in node.body)
+
+
+def test_only_compiled_files_import_for_type_checkers_and_only_the_others_import_lazily():
+    """mypyc compiles a lazy import as an eager one, and does not warn."""
+    wrong = []
+    for module in MODULES:
+        is_compiled = module.path.read_text(encoding="utf-8").startswith("# Compiled with mypyc.")
+        if any(map(is_lazy if is_compiled else imports_for_type_checkers, nodes_of(module.tree))):
+            wrong.append(module.name)
+    assert wrong == []

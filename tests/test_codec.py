@@ -1,7 +1,5 @@
 """The stored format: exact bytes in both directions, and a Malformed for every other bytes."""
 
-from __future__ import annotations
-
 from enum import Enum
 from hashlib import blake2b
 

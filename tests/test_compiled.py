@@ -3,8 +3,6 @@
 After `make compiled`, this and all other tests run against what it made.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

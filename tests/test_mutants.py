@@ -1,7 +1,5 @@
 """`make mutants` drops each single condition and term, and can take whole folders."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 import sys

@@ -11,8 +11,6 @@ Code in EXACT must also give the same result on every node. So it has no floats,
 or on the hash seed. The engine has the strictest rules: few imports, no sets, no `global`, no coroutines and no `Any`.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator
@@ -27,6 +25,7 @@ pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 PURE_LIBRARIES = {
     *("abc", "base64", "bisect", "codecs", "collections", "contextlib.suppress", "csv", "dataclasses", "datetime"),
     *("decimal", "difflib", "enum", "fractions", "functools", "hashlib", "heapq", "io", "itertools", "json", "math"),
+    "annotationlib.Format",
     *("inspect.signature", "operator", "re", "struct", "types", "typing", "unicodedata", "urllib.parse", "xml", "zlib"),
     *("cbor2", "chardet", "cryptography", "google_crc32c", "librt", "msgspec", "mypy_extensions", "sortedcontainers"),
     *("httpx2.InvalidURL", "httpx2.URL", "rich.cells", "rich.console.Group", "rich.segment", "rich.table", "rich.text"),
@@ -44,7 +43,7 @@ EXACT = (ENGINE, "raftbook.cluster.intake", "raftbook.market_data")
 INEXACT_BUILTINS = {"float", "set", "frozenset", "hash", "id"}
 ENGINE_IMPORTS = {
     *(ENGINE, "raftbook.vocabulary", "raftbook.errors", "librt.strings", "mypy_extensions", "sortedcontainers"),
-    *("__future__", "bisect", "collections", "dataclasses", "enum", "functools", "hashlib", "heapq", "itertools"),
+    *("bisect", "collections", "dataclasses", "enum", "functools", "hashlib", "heapq", "itertools"),
     *("inspect.signature", "operator", "re", "struct", "types", "typing", "warnings"),
 }
 
@@ -243,7 +242,7 @@ def test_only_the_marked_function_of_a_module_must_be_pure():
         ("from random import Random\nRandom()", "random.Random"),
         ("import io\nio.open('x')", "io.open"),
         ("open('x').read()", "open"),
-        ("from raftbook.client.transport import ids\nids.random_id()", "secrets.token_hex"),
+        ("from raftbook.client.values import ids\nids.random_id()", "secrets.token_hex"),
         ("from random import Random\nRandom(7)", None),
         ("from pathlib import Path\ndef f(path: Path) -> Path: ...", None),
     ],

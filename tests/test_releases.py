@@ -1,7 +1,5 @@
 """The version tells which feature level and which peer protocol a node knows."""
 
-from __future__ import annotations
-
 from raftbook import __version__
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION
 from raftbook.vocabulary.types import NEWEST_LEVEL

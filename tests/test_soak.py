@@ -1,7 +1,5 @@
 """`make soak` shares its time, draws new seeds, and names what failed."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

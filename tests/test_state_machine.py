@@ -1,7 +1,5 @@
 """Raw log entries in, executions out: equal logs give equal digests and snapshots, whatever the bytes."""
 
-from __future__ import annotations
-
 import random
 from hashlib import blake2b
 

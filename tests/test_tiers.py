@@ -1,7 +1,5 @@
 """A test's tier is written in its file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The offsets of a schedule give the same local time as the time zone database."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from importlib.resources import files
 

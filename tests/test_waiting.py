@@ -1,7 +1,5 @@
 """The two functions with which tests wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -10,8 +10,6 @@ The nearest marker decides: that of the case, the test, its class, or its file (
 A quick test counts as wide if its file is in `OPTIONAL`. With the marker `sweep`, so do all its cases but the first.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

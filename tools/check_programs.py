@@ -3,8 +3,6 @@
 `make check-programs` installs Pyright and runs this.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

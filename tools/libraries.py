@@ -4,8 +4,6 @@ Run `python tools/libraries.py` after `make compiled`. The two sides alternate. 
 """
 # ruff: noqa: SLF001 (it measures private parts)
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

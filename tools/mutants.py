@@ -21,8 +21,6 @@ one.
 
 # ruff: noqa: T201
 
-from __future__ import annotations
-
 import argparse
 import ast
 import difflib

@@ -7,8 +7,6 @@ has caught up. Processor time and memory are those of all the node's processes.
 """
 
 # ruff: noqa: T201
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -7,8 +7,6 @@ that has begun is finished. Ctrl-C stops early. The exit code is 1 if a run fail
 The faults of histories run only as root, since they mount small disks.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -1,8 +1,6 @@
 """Calls that mypy and Pyright must accept or refuse. Both fail on an ignored line that has no error. Nothing runs."""
 
 # pyright: reportUnnecessaryTypeIgnoreComment=true
-from __future__ import annotations
-
 from datetime import datetime
 from decimal import Decimal
 from typing import assert_type

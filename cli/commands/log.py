@@ -1,16 +1,16 @@
 """`raftbook log …`: what a node's log holds, and the state at any index; offline, on live or copied folders."""
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
+lazy from rich.console import Group
+lazy from rich.table import Table
 
 from cli.common import options
 from cli.display.errors import ExitCode, WrongUsageError, tell
@@ -18,13 +18,23 @@ from cli.display.output import OutputFormat, print_result, progress_bar, spinner
 from cli.display.render import BALANCES, event_line, ladder
 from cli.display.tables import Cell, Column, FittingTable, Json, facts, utc_time
 from raftbook.errors import NotHeldError, RaftbookError
-
-if TYPE_CHECKING:
-    from rich.console import Group
-    from rich.table import Table
-
-    from raftbook.cluster.offline import DecodedEntry, LogEntry, StoredNode
-
+from raftbook.formats.json import dumps
+from raftbook.vocabulary.command_bytes import without_stamp
+lazy from cli.common.local_engine import book_of
+lazy from raftbook.basics.garbage_collector import tune_garbage_collector
+lazy from raftbook.cluster.offline import (
+    Audit,
+    DecodedEntry,
+    LogEntry,
+    StoredNode,
+    audit_to_json,
+    entry_to_json,
+    events_to_json,
+    movement_to_json,
+    node_to_json,
+    state_to_json,
+)
+lazy from raftbook.cluster.offline.views import logged_to_json
 
 app = typer.Typer(
     help="Read a node's log from its folder. Changes nothing, and the node can keep running.", no_args_is_help=True
@@ -50,8 +60,6 @@ def dump(
 
     If the log is damaged, it prints the entries before the damage and its place, and the exit code is 1.
     """
-    from raftbook.cluster.offline import entry_to_json
-
     if first is not None and last is not None and first > last:
         raise WrongUsageError(f"--from {first} is greater than --to {last}; swap them")
     with _opened(data_dir) as node:
@@ -79,9 +87,6 @@ def replay(
 
     `digest` is what `raftbook verify` compares between nodes at the same index.
     """
-    from cli.common.local_engine import book_of
-    from raftbook.cluster.offline import events_to_json, node_to_json, state_to_json
-
     if first is not None and not events:
         raise WrongUsageError("--from works only with --events; add --events, or leave out --from")
     if first is not None and to is not None and first > to:
@@ -140,8 +145,6 @@ def audit(
     After each entry, it compares the sum of all movements with the balances and the collateral. The exit code is 1 if
     they differ. It is also 1 if a debt grew without a correction or a dividend.
     """
-    from raftbook.cluster.offline import Audit, audit_to_json, movement_to_json
-
     if account is not None and not movements:
         raise WrongUsageError("--account works only with --movements; add --movements, or leave out --account")
     with _opened(data_dir) as node:
@@ -167,16 +170,12 @@ def audit(
 
 
 def _state_view(state: Json) -> Group:
-    from rich.console import Group
-
     return Group(state_table(state), *([ladder(state["book"])] if "book" in state else []))
 
 
 @app.command()
 def status(data_dir: DataDir, output: options.Output = None) -> None:
     """Shows the node, the log files and the snapshots of a data folder, and any damage in them."""
-    from raftbook.cluster.offline import node_to_json
-
     with _opened(data_dir) as node:
         node.verify_snapshots()
         print_result(node_to_json(node), output, node_view)
@@ -186,9 +185,6 @@ def status(data_dir: DataDir, output: options.Output = None) -> None:
 @contextmanager
 def _opened(data_dir: Path) -> Iterator[StoredNode]:
     """Opens the folder of a node. If something in it is damaged, says so at the end and exits with 1."""
-    from raftbook.basics.garbage_collector import tune_garbage_collector
-    from raftbook.cluster.offline import StoredNode
-
     with spinner(f"reading the log in {data_dir}"):
         node = StoredNode.open(data_dir)
     tune_garbage_collector()
@@ -223,8 +219,6 @@ def _print_all[Found](
     found: Iterator[Found], output: OutputFormat | None, line: Callable[[Found], str], document: Callable[[Found], Json]
 ) -> None:
     """Prints while it reads, since a whole log may not fit into memory."""
-    from raftbook.formats.json import dumps
-
     if wants_table(output):
         for one in found:
             print(line(one))
@@ -260,9 +254,6 @@ def entry_line(entry: LogEntry) -> str:
 
 
 def _what(decoded: DecodedEntry) -> str:
-    from raftbook.cluster.offline.views import logged_to_json
-    from raftbook.vocabulary.command_bytes import without_stamp
-
     if not decoded.command_count:
         return ", ".join(decoded.voters)
     commands = [without_stamp(command) for run in decoded.runs for command in run.commands]
@@ -313,8 +304,6 @@ AUDITED: Final = (
 
 
 def audit_view(found: Json) -> Group:
-    from rich.console import Group
-
     title = f"entries {found['from'] + 1} to {found['to']}: {found['orders']:,} orders, {found['trades']:,} trades"
     return Group(FittingTable(title, AUDITED, found["assets"]), FittingTable("balances", BALANCES, found["balances"]))
 
@@ -335,8 +324,6 @@ SNAPSHOTS: Final = (
 
 
 def node_view(node: Json) -> Group:
-    from rich.console import Group
-
     first, last, committed = node["first_index"], node["last_index"], node["known_committed_index"]
     ranges = [f"{low} to {high}" if low < high else str(low) for low, high in node["rebuildable"]]
     rows: dict[str, Cell] = {

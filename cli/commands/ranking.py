@@ -1,9 +1,7 @@
 """`raftbook ranking`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import typer
 
@@ -13,10 +11,9 @@ from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result
 from cli.display.spreadsheet import RANKING_COLUMNS, print_rows
 from cli.display.tables import ASK_STYLE, BID_STYLE, Cell, Column, FittingTable, Json
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.client.values.documents import Ranking
+lazy from cli.extras.roster import with_people
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.client.values.documents import Ranking
 
 app = typer.Typer()
 
@@ -87,8 +84,6 @@ def ranking(
     if roster is None:
         ranked = talk(access, run)
     else:
-        from cli.extras.roster import with_people
-
         ranked, people = with_people(run, access, roster, sheet, named or [], encoding)
     found: dict[str, Any] = dict(ranked)
     columns: Sequence[str] = RANKING_COLUMNS

@@ -5,18 +5,17 @@ no message. options.py completes the words of options such as --side. Typer leav
 with the incomplete word.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy import asyncio
 
 import typer
 
 from raftbook.errors import RaftbookError
-
-if TYPE_CHECKING:
-    from raftbook.client import Instrument
+lazy from cli.common.access import Access, open_client
+lazy from raftbook.client import Instrument
+lazy from raftbook.cluster.config.cluster_file import load_config, shipped_configs, shipped_shard_maps
 
 PATIENCE_S: Final = 0.5
 DEFAULT_CONFIG: Final = "local-3"
@@ -25,9 +24,6 @@ DEFAULT_CONFIG: Final = "local-3"
 
 def symbols(context: typer.Context) -> list[tuple[str, str]]:
     """The instruments of the node that the command would talk to."""
-    import asyncio
-
-    from cli.common.access import Access, open_client
 
     async def ask() -> list[Instrument]:
         given = {name: value for name in Access._fields if (value := context.params.get(name)) is not None}
@@ -43,14 +39,10 @@ def symbols(context: typer.Context) -> list[tuple[str, str]]:
 
 def configs(incomplete: str) -> list[str]:
     """The names of the shipped configurations, and the TOML files and folders that match."""
-    from raftbook.cluster.config.cluster_file import shipped_configs
-
     return [*shipped_configs(), *_toml_files(incomplete)]
 
 
 def shard_maps(incomplete: str) -> list[str]:
-    from raftbook.cluster.config.cluster_file import shipped_shard_maps
-
     return [*shipped_shard_maps(), *_toml_files(incomplete)]
 
 
@@ -70,8 +62,6 @@ def _toml_files(incomplete: str) -> list[str]:
 
 def node_ids(context: typer.Context) -> list[tuple[str, str]]:
     """The nodes in the configuration of --config, or in a shipped one."""
-    from raftbook.cluster.config.cluster_file import load_config
-
     try:
         config = load_config(str(context.params.get("config") or DEFAULT_CONFIG), os.environ)
     except RaftbookError:

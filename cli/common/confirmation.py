@@ -3,21 +3,17 @@
 Only a person at a terminal is asked. Without a terminal, the side effects are not even looked up.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from cli.common.access import Access, talk
 from cli.display.errors import ExitCode, tell
 from raftbook.errors import ProblemError
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
+lazy from raftbook.client import RaftbookClient
 
 Yes = Annotated[bool, typer.Option("--yes", help="Skip the confirmation prompt, which only terminals get.")]
 

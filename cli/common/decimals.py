@@ -3,12 +3,11 @@
 The instruments also decide whether a price may be zero or less. The API key supplies a missing account.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final
+lazy from concurrent.futures import ThreadPoolExecutor
 
 from cli.common.access import Access, talk
 from cli.display.errors import sentence_of
@@ -18,12 +17,10 @@ from raftbook.formats.json.decimals import Decimals, Pair
 from raftbook.formats.json.typed.units import Goods
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 from raftbook.vocabulary.types import SYMBOL_PATTERN, Reason
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.client.sending.own_account import OwnAccount
+lazy from raftbook.client.values.documents import Instrument
 
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.client.values.documents import Instrument
-
-_AnswerT = TypeVar("_AnswerT")
 _NOT_ABOVE_ZERO: Final = re.compile(r"-[0-9].*|0[0.]*([eE].*)?")
 
 
@@ -57,8 +54,6 @@ class NodeDecimals(Decimals):
     @cached_property
     def own_account(self) -> str | None:
         """The account of the key, if keys are required and this one is for exactly one account."""
-        from raftbook.client.sending.own_account import OwnAccount
-
         # An admin key is for all accounts, so there is no need to ask.
         if self._access.api_key is None or self._access.api_key.startswith("rb_admin_"):
             return None
@@ -158,9 +153,7 @@ class NodeDecimals(Decimals):
     def _assets(self) -> dict[str, int]:
         return {one["asset"]: one["decimals"] for one in self._ask(lambda client: client.assets())}
 
-    def _ask(self, question: Callable[[RaftbookClient], Coroutine[Any, Any, _AnswerT]]) -> _AnswerT:
-        from concurrent.futures import ThreadPoolExecutor
-
+    def _ask[AnswerT](self, question: Callable[[RaftbookClient], Coroutine[Any, Any, AnswerT]]) -> AnswerT:
         # Use a thread: the reader of a pipe calls this from a running event loop.
         with ThreadPoolExecutor(1) as thread:
             return thread.submit(talk, self._access, question).result()

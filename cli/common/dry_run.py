@@ -5,12 +5,10 @@ quantity, other accounts' stop orders, and commands that would arrive first. All
 instrument rules and status, the account's own orders, matching, the API key's rights, and how a file is read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import typer
 
@@ -23,6 +21,7 @@ from cli.common.obstacles import Right, check_cluster, refusal_of_key, rights_fo
 from cli.common.submission import new_client_order_id
 from cli.display.errors import ExitCode, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, wants_table
+from cli.display.render import event_line
 from raftbook.errors import NotEnabledError
 from raftbook.formats.json import (
     Conditions,
@@ -42,11 +41,9 @@ from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.command_bytes import at_level, first_level
 from raftbook.vocabulary.commands import Command, NewOrder
 from raftbook.vocabulary.events import OrderState, Trade
+from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import Number, OrderStatus
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.vocabulary.execution import Execution
+lazy from raftbook.client import RaftbookClient
 
 CAVEAT: Final = "without hidden quantity, stops of other accounts, and orders that arrive first"
 OF_THE_LOG: Final = ("sequence", "log_index", "timestamp", "made_at", "made_index", "made_event")
@@ -185,8 +182,6 @@ def in_words(outcome: Mapping[str, Any]) -> str:
             for place, order in enumerate(outcome["orders"], 1)
         )
     if "traded_quantity" not in outcome:
-        from cli.display.render import event_line
-
         return "would be done: " + "; ".join(event_line(event) for event in outcome["events"])
     return _of_order(outcome["order"], outcome, outcome["events"])
 

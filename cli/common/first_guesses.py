@@ -1,7 +1,5 @@
 """Commands and options that newcomers try and that do not exist, and what to type in their place. Pure."""
 
-from __future__ import annotations
-
 from typing import Final
 
 GUESSES: Final = {

@@ -1,19 +1,17 @@
 """The options of `raftbook submit` that turn one order into a list: a bracket, or a pair."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
-from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 from cli.common import options
 from cli.common.submission import new_client_order_id
 from cli.display.errors import WrongUsageError, option_of
+from cli.display.tables import Json
 from raftbook.errors import InvalidCommandError
-
-if TYPE_CHECKING:
-    from cli.display.tables import Json
-    from raftbook.formats.json.decimals import Decimals
+from raftbook.formats.json import KeptConditions, command_from_fields
+from raftbook.formats.json.commands import given_fields
+from raftbook.formats.json.decimals import Decimals
 
 _OF_THE_LIST: Final = ("symbol", "account", "valid_for_s")
 _OF_EACH_ORDER: Final = ("self_trade_prevention", "generation", "label")
@@ -39,9 +37,6 @@ class Links(NamedTuple):
 
 def list_of(order: Json, links: Links, decimals: Decimals) -> Json | None:
     """The fields of the list, or None without links. Raises WrongUsageError or InvalidCommandError."""
-    from raftbook.formats.json import KeptConditions, command_from_fields
-    from raftbook.formats.json.commands import given_fields
-
     given = [name for name, price in links._asdict().items() if price is not None]
     if not given:
         return None

@@ -1,8 +1,6 @@
 """Gives commands to an engine in this process, and reads its books."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.formats.json import (
@@ -10,10 +8,7 @@ from raftbook.formats.json import (
     book_to_json,
 )
 from raftbook.vocabulary.commands import Command, Entry, Run
-
-if TYPE_CHECKING:
-    from raftbook.vocabulary.execution import Execution
-
+from raftbook.vocabulary.execution import Execution
 
 ORIGIN: Final = "local"
 

@@ -5,8 +5,6 @@ there yet, the neighbouring ports must have exactly one cluster that lists the d
 sent during the search.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from concurrent.futures import ThreadPoolExecutor

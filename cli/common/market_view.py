@@ -1,15 +1,14 @@
 """Fetches the market from a node, and builds a local exchange from that data. Dry runs execute on this exchange."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from cli.common.decimals import instrument_named
 from cli.common.local_engine import execute
 from cli.display.errors import WrongUsageError
 from raftbook.engine.book.order import Order, OrderList, order_of
+from raftbook.engine.book.order_book import OrderBook
 from raftbook.engine.book.terms import OrderRequest, number_in
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.listing import Fees
@@ -53,10 +52,7 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
 )
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.engine.book.order_book import OrderBook
+lazy from raftbook.client import RaftbookClient
 
 _NAMES_OF_ORDERS: Final = ("order_id", "client_order_id", "client_list_id")
 

@@ -1,10 +1,7 @@
 """Helpers to fetch, read and print notes: statements that a majority of the voters has signed."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import typer
 
@@ -12,15 +9,12 @@ from cli.common.access import Access, talk
 from cli.display.errors import ExitCode, sentence_of, tell
 from cli.display.output import OutputFormat, print_json, write_lines
 from raftbook.errors import InvalidNoteError, NoQuorumError, ProblemError, UnreachableError
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.notary.notes import MOST_NOTE_BYTES
 
 
 def read_note[ReadT](path: Path, read: Callable[[bytes], ReadT]) -> ReadT:
     """Parses the file with `read`. Raises InvalidNoteError, which names the file."""
-    from raftbook.notary.notes import MOST_NOTE_BYTES
-
     try:
         with path.open("rb") as file:
             return read(file.read(MOST_NOTE_BYTES + 1))

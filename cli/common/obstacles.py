@@ -1,19 +1,16 @@
 """Finds obstacles that would stop a command before it reaches the exchange. A dry run would otherwise miss them."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
+from cli.common.access import Access
 from cli.common.diagnosis import why_no_quorum
 from raftbook.errors import ProblemError, RaftbookError
 from raftbook.security.rights import why_all_accounts
 from raftbook.vocabulary.commands import OF_MONEY, OF_TRADERS, Command
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
-
-if TYPE_CHECKING:
-    from cli.common.access import Access
-    from raftbook.client import RaftbookClient
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.security.signing import parse_key
 
 type Right = tuple[Role, str | None]
 """A role, and the account that a key must have it for."""
@@ -51,8 +48,6 @@ async def refusal_of_key(
     Only a node knows whether keys are required, and which accounts a key has. So this function sends a read request
     that needs the same rights as the command, and sees whether the node refuses it.
     """
-    from raftbook.security.signing import parse_key
-
     if access.api_key is None:
         return None  # No check is needed without a key: if keys are required, the caller's own reads fail as well.
     key = parse_key(access.api_key)

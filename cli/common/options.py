@@ -12,8 +12,6 @@
 Typer reads the annotations at run time.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections.abc import Callable, Iterable
@@ -26,6 +24,7 @@ from msgspec import UNSET, UnsetType
 from cli.common import completion
 from cli.display.errors import option_of
 from cli.display.output import OutputFormat
+from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import (
     OF_NODES,
     OF_TRADERS,
@@ -39,6 +38,10 @@ from raftbook.vocabulary.commands import (
 )
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
 from raftbook.vocabulary.types import MAX_ENDED, MAX_INTEGER
+lazy from raftbook.formats.json import parse_instrument_spec
+lazy from raftbook.formats.json.typed.iso_times import mistaken_unit, parse_bound, parse_time
+lazy from raftbook.formats.json.typed.spellings import NUMBERS, value_of
+lazy from raftbook.formats.json.typed.typed_numbers import doubt_about, read_number, split_units
 
 DEFAULT_ACCOUNT: Final = "default"
 _NEEDED: Final = inspect.Parameter.empty
@@ -55,7 +58,7 @@ class Group(NamedTuple):
 
 def grouped(function: Callable[..., None]) -> Callable[..., None]:
     """Lets a command take groups of options: NamedTuples with an option in each field, and `fields_of_command`."""
-    parameters = inspect.signature(function, eval_str=True).parameters.values()
+    parameters = inspect.signature(function).parameters.values()
     groups = {one.name: group for one in parameters if one.default is _NEEDED and (group := group_of(one.annotation))}
 
     @wraps(function)
@@ -249,8 +252,6 @@ def one_of(allowed: list[str], field: str = "") -> Callable[[str], str]:
     def parse(value: str) -> str:
         if value in allowed:
             return value
-        from raftbook.formats.json.typed.spellings import value_of
-
         meant = value_of(field, value)
         if meant not in allowed:
             raise typer.BadParameter(f"'{value}' is not valid; expected {alternatives(allowed)}")
@@ -267,8 +268,6 @@ def amount(field: str) -> Callable[[str], str]:
     """
 
     def parse(value: str) -> str:
-        from raftbook.formats.json.typed.spellings import NUMBERS, value_of
-
         return value_of(field if field in NUMBERS else "price", value)
 
     return parse
@@ -278,8 +277,6 @@ def _plain_number(value: str | float, decimals: int | None = None) -> str | floa
     """Returns the number without thousands separators, and with a decimal point."""
     if not isinstance(value, str) or value.isdecimal():
         return value
-    from raftbook.formats.json.typed.typed_numbers import doubt_about, read_number, split_units
-
     if split_units(value)[0]:
         return value  # Keep a unit or currency sign, so that parsing fails: 5 min is not 5 s.
     plain = read_number(value, decimals=decimals)
@@ -307,8 +304,6 @@ def whole_number(minimum: int, maximum: int | None = None) -> Callable[[str], in
 
 def moment(value: str | int) -> int:
     """A parser of times: nanoseconds since the epoch, or ISO 8601 with an offset. Returns nanoseconds."""
-    from raftbook.formats.json.typed.iso_times import mistaken_unit, parse_time
-
     text = str(value)
     try:
         time_ns = parse_time(text)
@@ -323,8 +318,6 @@ def moment(value: str | int) -> int:
 
 def bound(value: str | int) -> int:
     """A parser of the start or the end of a period: as `moment`, or a date. Returns nanoseconds."""
-    from raftbook.formats.json.typed.iso_times import parse_bound
-
     try:
         return parse_bound(str(value))
     except ValueError as error:
@@ -333,9 +326,6 @@ def bound(value: str | int) -> int:
 
 def instrument_spec(value: str) -> AddInstrument:
     """A parser of instruments: SYMBOL,price_decimals=2,tick_size=0.01,…"""
-    from raftbook.errors import InvalidCommandError
-    from raftbook.formats.json import parse_instrument_spec
-
     try:
         return parse_instrument_spec(value)
     except InvalidCommandError as error:

@@ -1,7 +1,5 @@
 """Reads the short form of an order: `buy 10 ACME @ 100`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

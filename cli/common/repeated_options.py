@@ -1,7 +1,5 @@
 """Handles a single-value option that is given several times. Typer would silently keep the last value."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from typer.core import TyperCommand

@@ -1,13 +1,12 @@
 """Submits one command and prints its report, for all commands that change the book."""
 
-from __future__ import annotations
-
 import secrets
 import shlex
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
+lazy import asyncio
 
 import typer
 
@@ -20,12 +19,16 @@ from cli.display.order_summary import order_summary
 from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import report_view
 from cli.display.spreadsheet import print_report
+from cli.display.tables import Json
 from raftbook.errors import OutcomeUnknownError
+from raftbook.formats.json import KeptConditions, command_from_fields
+from raftbook.formats.json.commands import given_fields
 from raftbook.vocabulary.commands import (
     COMMANDS,
     CancelAfter,
     CancelAll,
     CancelOrder,
+    Command,
     NewList,
     NewOrder,
     ReplaceOrder,
@@ -33,11 +36,10 @@ from raftbook.vocabulary.commands import (
     ops_with,
 )
 from raftbook.vocabulary.types import Reason
-
-if TYPE_CHECKING:
-    from cli.display.tables import Json
-    from raftbook.client import RaftbookClient
-    from raftbook.vocabulary.commands import Command
+lazy from cli.common.decimals import NodeDecimals
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.client.policy.failures import GIVE_UP, is_cancellation
+lazy from raftbook.client.sending.outgoing import may_be_repeated
 
 WAIT_S: Final = 10.0
 """How long to wait for a definite answer: twice as long as a command is valid by default."""
@@ -92,10 +94,6 @@ def submit_and_report(
     If `wait_s` is 0, a pending report counts as success. `has_new_id` says that the command's id was generated, not
     chosen by the user. If the fields are invalid, it raises InvalidCommandError and submits nothing.
     """
-    from cli.common.decimals import NodeDecimals
-    from raftbook.formats.json import KeptConditions, command_from_fields
-    from raftbook.formats.json.commands import given_fields
-
     decimals, op = NodeDecimals(access), op_of(kind)
     if kind in (CancelAll, CancelAfter) and fields["account"] is None and decimals.own_account is None:
         raise WrongUsageError(f"missing option '--account' (see 'raftbook {op.replace('_', '-')} --help')")
@@ -184,8 +182,6 @@ def with_plain_numbers(fields: Json, access: Access) -> dict[str, Any]:
 
     A node is asked only if a field has such a value.
     """
-    from cli.common.decimals import NodeDecimals
-
     return {**fields, **NodeDecimals(access).decided(fields)}
 
 
@@ -205,10 +201,6 @@ async def _remedy(client: RaftbookClient, command: Json, report: Json, wait_s: f
 
 async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
     """The report of `command`. It is pending if `wait_s` was too short."""
-    import asyncio
-
-    from raftbook.client.policy.failures import GIVE_UP, is_cancellation
-
     try:
         if wait_s == 0:
             (report,) = await client.submit_once([command])
@@ -231,8 +223,6 @@ async def _report(client: RaftbookClient, command: Json, wait_s: float) -> Json:
 
 def _submit_again(command: Json) -> str:
     """Returns advice for an unknown outcome. It names the command's id, since that may have been generated."""
-    from raftbook.client.sending.outgoing import may_be_repeated
-
     if command["op"] in ops_with(Trait.RUNS_ONCE):
         return "run the same command again; it is executed only once"
     if not may_be_repeated(command):

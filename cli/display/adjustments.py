@@ -1,15 +1,13 @@
 """Corrections, dividends and questions as tables and sentences. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from rich.console import Group
+lazy from rich.text import Text
 
 from cli.display.tables import Column, FittingTable, Json
 from cli.display.venue import moment
-
-if TYPE_CHECKING:
-    from rich.console import Group
 
 _WORDS: Final = {
     "trade": "trade {trade_id} busted: {symbol} {quantity} @ {price}",
@@ -106,9 +104,6 @@ def subject_lines(tried: Json) -> list[str]:
 
 
 def dry_run_view(tried: Json) -> Group:
-    from rich.console import Group
-    from rich.text import Text
-
     is_duplicate = tried["outcome"] == "duplicate"
     first = "It was done before, and would change nothing." if is_duplicate else "A dry run: nothing has changed."
     titles = {
@@ -122,9 +117,6 @@ def dry_run_view(tried: Json) -> Group:
 
 
 def questions_view(questions: Sequence[Json]) -> Group:
-    from rich.console import Group
-    from rich.text import Text
-
     parts: list[Text | FittingTable] = []
     for one in questions:
         result = _won_by(one) or one["status"]

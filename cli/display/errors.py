@@ -3,8 +3,6 @@
 Commands raise their errors. The root of all commands (root_group.py) prints them and chooses the exit code.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex
@@ -16,6 +14,7 @@ from typing import Final
 
 from raftbook.basics.journal import is_journal, with_priority
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError, UnreachableError
+lazy from raftbook.security.redaction import redacted
 
 BROKEN_PIPE_EXIT_CODE: Final = 141
 """The exit code if the output pipe was closed. A shell reports the same for a program killed by SIGPIPE."""
@@ -88,8 +87,6 @@ def tell(sentence: str, level: str = "info") -> None:
 
     `level` sets the line's priority if standard error goes to systemd's journal.
     """
-    from raftbook.security.redaction import redacted
-
     # Escape control characters. They may come from a file that the message quotes.
     shown = "".join(one if one.isprintable() or one == "\n" else repr(one)[1:-1] for one in redacted(sentence))
     line = f"raftbook: {shown}"

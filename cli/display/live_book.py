@@ -1,30 +1,27 @@
 """`raftbook book --watch`: keeps drawing the book, or prints a JSON line for each change."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from rich.console import Group, RenderableType
 from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
+lazy from rich.live import Live
 
 from cli.display.output import console, print_json
 from cli.display.rate import Rate
 from cli.display.render import auction_words, ladder
 from cli.display.tables import ASK_STYLE, BID_STYLE, DIM_STYLE, STALE_STYLE, STYLES, clock_time
-
-if TYPE_CHECKING:
-    from raftbook.client import LiveBook, RaftbookClient
-    from raftbook.client.live.feed import Feed
-    from raftbook.formats.json import Json
+from raftbook.formats.json import Json
+lazy from raftbook.client import LiveBook, RaftbookClient
+lazy from raftbook.client.live.feed import Feed
 
 FRAME_INTERVAL_S: Final = 0.1
 """The time between two frames. The eye cannot follow faster updates."""
@@ -59,8 +56,6 @@ def book_document(book: LiveBook, depth: int) -> Json:
 
 async def watch_book(client: RaftbookClient, symbol: str, depth: int) -> None:
     """Draws the ladder on the whole terminal until it is cancelled or a feed ends. Then prints the last book."""
-    from rich.live import Live
-
     screen = console()
     async with client.local_book(symbol) as book, client.feed("trades", symbol, reconnect_timeout_s=inf) as trades:
         view = LiveLadder(book, await node_names(client))

@@ -1,17 +1,15 @@
 """The output of `submit`, `cancel` and `replace` on a terminal: a report in a few sentences. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from rich.console import RenderableType
+lazy from rich.text import Text
 
 from cli.display.render import event_line, reason_words, report_view
 from cli.display.tables import STYLES, Json, utc_time
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
 
 _STATES: Final = {
     "open": "is in the book",
@@ -33,8 +31,6 @@ _TOLD_BY_STATE: Final = ("order_accepted", "order_replaced", "order_canceled", "
 
 
 def order_summary(report: Json) -> RenderableType:
-    from rich.text import Text
-
     if report["status"] not in ("accepted", "rejected") or "omitted" in report:
         return report_view(report)  # The full view also says where to find a pending report, or omitted events.
     text = Text("\n".join(_lines(report)))

@@ -1,17 +1,20 @@
 """Where output goes and in which form: tables for people, JSON for programs, progress on standard error."""
 
-from __future__ import annotations
-
 import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from enum import StrEnum
 from io import TextIOWrapper
-from typing import TYPE_CHECKING, Final, TextIO
+from typing import Final, TextIO
+lazy import json
 
-if TYPE_CHECKING:
-    from rich.console import Console, RenderableType
+lazy from msgspec import to_builtins
+lazy from rich.console import Console, RenderableType
+lazy from rich.progress import BarColumn, MofNCompleteColumn, Progress, ProgressColumn, Task, TextColumn
+lazy from rich.text import Text
+
+lazy from raftbook.formats.json import dumps
 
 
 class OutputFormat(StrEnum):
@@ -54,15 +57,9 @@ def wants_table(output: OutputFormat | None) -> bool:
 
 
 def print_json(value: object) -> None:
-    from raftbook.formats.json import dumps
-
     try:
         line = dumps(value)
     except UnicodeEncodeError:  # The value has a file name with undecodable bytes.
-        import json
-
-        from msgspec import to_builtins
-
         text = json.dumps(to_builtins(value), ensure_ascii=False, separators=(",", ":"))
         line = text.encode(errors="surrogateescape").decode(errors="replace").encode()
     write_lines([line])
@@ -101,21 +98,15 @@ def console() -> Console:
 
     Both consoles print text as it is, since it may be a user's. For a style, use rich's `Text`.
     """
-    from rich.console import Console
-
     return Console(width=None if sys.stdout.isatty() else 240, highlight=False, markup=False, emoji=False)
 
 
 def error_console() -> Console:
-    from rich.console import Console
-
     return Console(stderr=True, highlight=False, markup=False, emoji=False)
 
 
 def spinner(what: str) -> AbstractContextManager[object]:
     """Shows what is going on, if standard error is a terminal."""
-    from rich.text import Text
-
     return error_console().status(Text(what)) if sys.stderr.isatty() else nullcontext()
 
 
@@ -125,8 +116,6 @@ def progress_bar(what: str, total: int | None) -> Iterator[Callable[[], None]]:
     if not sys.stderr.isatty():
         yield lambda: None
         return
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, ProgressColumn, Task, TextColumn
-    from rich.text import Text
 
     class Rate(ProgressColumn):
         def render(self, task: Task) -> Text:

@@ -1,7 +1,5 @@
 """Measures how fast a counter grows."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final
 

@@ -1,10 +1,11 @@
 """Tables and lines of text, made from the documents that nodes return. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from rich.console import Group
+lazy from rich.text import Text
 
 from cli.display.adjustments import event_words, settled_at
 from cli.display.tables import STYLES, Column, FittingTable, Json, utc_time
@@ -12,11 +13,8 @@ from cli.display.venue import limits_words, moment, schedule_words
 from raftbook.errors import without_advice
 from raftbook.queries.attention import release_text
 from raftbook.vocabulary.commands import SetLimits
-
-if TYPE_CHECKING:
-    from rich.console import Group
-
-    from raftbook.client import NodeHistory, Verification
+lazy from raftbook.client import NodeHistory, Verification
+lazy from raftbook.formats.json.asset_units import largest_total
 
 DIGEST_SHOWN: Final = 12
 """How many characters of a digest a table shows. JSON has all of them."""
@@ -55,9 +53,6 @@ def _styled(word: str) -> tuple[str, str]:
 
 def report_view(report: Json) -> Group:
     """The report of one submission: its outcome, its orders as they stand, and the events."""
-    from rich.console import Group
-    from rich.text import Text
-
     outcome = Text.assemble(_styled(report["status"]))
     if report.get("log_index") is not None:
         outcome.append(f" at log index {report['log_index']}")
@@ -260,8 +255,6 @@ def ladder(book: Json) -> FittingTable:
 
     In an auction the sides may cross; then a price may have a quantity on both.
     """
-    from rich.text import Text
-
     title = f"{book['book']} at log index {book['log_index']}"
     if book.get("status") is not None:
         title += f", {book['status']}"
@@ -414,8 +407,6 @@ FEES: Final = (
 
 
 def _largest_total(asset: Json) -> str:
-    from raftbook.formats.json.asset_units import largest_total
-
     return largest_total(asset["decimals"])
 
 
@@ -478,8 +469,6 @@ def cluster_table(cluster: Json) -> FittingTable:
 
 def clusters_view(cluster: Json) -> Group:
     """Shows a cluster, or all clusters behind a gateway."""
-    from rich.console import Group
-
     clusters = [shard["cluster"] for shard in cluster["shards"]] if "shards" in cluster else [cluster]
     return Group(*(Group(cluster_table(one), *_fix_lines(one), *hidden_lines(one)) for one in clusters if one))
 

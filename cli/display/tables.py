@@ -1,23 +1,22 @@
 """Tables, declared by their columns. A narrow terminal shows fewer columns, and no value is ever cut."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, zip_longest
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
+lazy from datetime import UTC, datetime, timedelta
 
-if TYPE_CHECKING:
-    from rich.console import Console, ConsoleOptions, RenderResult
-    from rich.segment import Segment
-    from rich.style import Style
-    from rich.table import Table
-    from rich.text import Text
+lazy from rich.cells import cell_len
+lazy from rich.console import Console, ConsoleOptions, RenderResult
+lazy from rich.segment import Segment, Segments
+lazy from rich.style import Style
+lazy from rich.table import Table
+lazy from rich.text import Text
 
-Json: TypeAlias = Mapping[str, Any]
-Cell: TypeAlias = "str | tuple[str, str] | Text"
+type Json = Mapping[str, Any]
+type Cell = str | tuple[str, str] | Text
 """Plain text, or text and its style."""
-_Content: TypeAlias = "tuple[str, str] | Text"
+type _Content = tuple[str, str] | Text
 
 BID_STYLE: Final = "#3fb27f"
 ASK_STYLE: Final = "#e5645a"
@@ -85,8 +84,6 @@ class FittingTable:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Called by rich, which knows how wide the terminal is."""
-        from rich.table import Table
-
         styles = [self._row_style(row) for row in self._rows]
         cells = [list(map(partial(_content, column), self._rows, styles, strict=False)) for column in self._columns]
         texts = [list({one[0] if isinstance(one, tuple) else one.plain for one in column}) for column in cells]
@@ -112,8 +109,6 @@ def _with_rows(
     table: Table, rows: Iterable[Sequence[_Content]], console: Console, options: ConsoleOptions
 ) -> RenderResult:
     """Draws the empty, fixed-width `table` with these rows. rich draws only the frame, since it draws cells slowly."""
-    from rich.segment import Segments
-
     # Render one blank row, to find the rows' position in the frame, the column widths and the border character.
     table.add_row()
     frame = console.render_lines(table, options.update(height=None), pad=False, new_lines=True)
@@ -135,9 +130,6 @@ def _drawn_rows(
     rows: Iterable[Sequence[_Content]], layout: Sequence[ConsoleOptions], bar: str, console: Console
 ) -> Iterator[Segment]:
     """Yields the rows as segments. Unstyled text is joined, to keep their number low."""
-    from rich.cells import cell_len
-    from rich.segment import Segment
-    from rich.text import Text
 
     def lines_of(content: _Content, options: ConsoleOptions) -> Sequence[Sequence[tuple[str, Style | None, object]]]:
         if isinstance(content, tuple):
@@ -168,8 +160,6 @@ def _has_value(column: Column, row: Json) -> bool:
 
 
 def cell(column: Column, row: Json, style: str = "") -> Text:
-    from rich.text import Text
-
     content = _content(column, row, style)
     return Text(*content, justify="right" if column.right else "left") if isinstance(content, tuple) else content
 
@@ -205,16 +195,11 @@ def _least_width(column: Column, texts: list[str]) -> int:
 
 
 def _longest(texts: Iterable[str]) -> int:
-    from rich.cells import cell_len
-
     return max(map(cell_len, texts), default=0)
 
 
 def facts(title: str, rows: Mapping[str, Cell]) -> Table:
     """Returns a table with a name and a value on each line."""
-    from rich.table import Table
-    from rich.text import Text
-
     table = Table(title=title, title_justify="left", show_header=False)
     for name, value in rows.items():
         table.add_row(name, Text.assemble(value))
@@ -223,8 +208,6 @@ def facts(title: str, rows: Mapping[str, Cell]) -> Table:
 
 def utc_time(timestamp: int) -> str:
     """Nanoseconds since the epoch as `2012-06-21 13:30:00.123456`."""
-    from datetime import UTC, datetime, timedelta
-
     moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=timestamp // 1000)
     return moment.strftime("%Y-%m-%d %H:%M:%S.%f")
 

@@ -1,15 +1,14 @@
 """Schedules, contracts and accounts as tables and sentences, made from the documents that nodes return. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from datetime import datetime
+
+lazy from rich.console import Group
+lazy from rich.text import Text
 
 from cli.display.tables import Column, FittingTable, Json, utc_time
-
-if TYPE_CHECKING:
-    from rich.console import Group
 
 
 def moment(timestamp: int) -> str:
@@ -17,8 +16,6 @@ def moment(timestamp: int) -> str:
 
 
 def _local_time(step: Json) -> str:
-    from datetime import datetime
-
     return f"{datetime.fromisoformat(step['local_time']):%a %Y-%m-%d %H:%M:%S}"
 
 
@@ -149,9 +146,6 @@ def schedule_words(schedule: Json) -> str:
 
 
 def timetable_view(timetable: Json) -> Group:
-    from rich.console import Group
-    from rich.text import Text
-
     words = schedule_words(timetable.get("schedule", {})) or "no schedule"
     steps = [FittingTable("the next seven days", _STEPS, timetable["steps"])] if timetable["steps"] else []
     return Group(Text(f"{timetable['symbol']}, {timetable['status']}: {words}"), *steps)

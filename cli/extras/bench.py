@@ -1,7 +1,5 @@
 """The command `raftbook bench`."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 from typing import Any, Final
@@ -12,6 +10,11 @@ from cli.common import options
 from cli.display.errors import WrongUsageError
 from cli.display.output import print_result
 from raftbook.errors import ConfigError
+lazy from cli.extras import bench_report as report
+lazy from raftbook.extras.bench.cluster import choose_scenarios
+lazy from raftbook.extras.bench.engine import import_matching_engine
+lazy from raftbook.extras.bench.kit.measurement import QUICK, Bench, describe_machine, encoded_histogram
+lazy from raftbook.extras.bench.run import count_steps, measure
 
 app = typer.Typer()
 
@@ -119,12 +122,6 @@ def bench(
         raise WrongUsageError("--database must be a URL that begins with postgresql://")
     if data_dir is not None and not data_dir.is_dir():
         raise WrongUsageError(f"--data-dir {data_dir} is not a folder")
-
-    from cli.extras import bench_report as report
-    from raftbook.extras.bench.cluster import choose_scenarios
-    from raftbook.extras.bench.engine import import_matching_engine
-    from raftbook.extras.bench.kit.measurement import QUICK, Bench, describe_machine, encoded_histogram
-    from raftbook.extras.bench.run import count_steps, measure
 
     instead = [name for name, is_wanted in of_engine.items() if is_wanted]
     subjects = SUBJECTS[:-1] if subject == "all" else instead or [subject]

@@ -1,7 +1,5 @@
 """Displays a benchmark: its progress, tables, and a picture."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import textwrap
@@ -14,6 +12,7 @@ from rich.console import Group
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Column, Table
 from rich.text import Text
+lazy from matplotlib.figure import Figure
 
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import error_console
@@ -88,15 +87,13 @@ def check_picture(path: Path) -> None:
     if not path.parent.is_dir():
         raise WrongUsageError(f"--plot {path}: there is no folder {path.parent}")
     try:
-        import matplotlib.figure  # noqa: F401
+        import matplotlib.figure  # noqa: F401, PLC0415
     except ImportError as error:
         raise BenchmarkFailedError("matplotlib is not installed; run: pip install matplotlib") from error
 
 
 def draw(path: Path, machine: dict[str, Any], measured: Sequence[Measurement]) -> None:
     """Draws a row of charts for each group: latencies by percentile, and orders or commands a second."""
-    from matplotlib.figure import Figure
-
     drawn = [one for one in measured if one.group]
     colors = {kind: f"C{number}" for number, kind in enumerate(dict.fromkeys(one.kind for one in drawn))}
     groups = [(name, list(alike)) for name, alike in groupby(drawn, key=lambda one: one.group)]

@@ -1,13 +1,12 @@
 """`raftbook gateway …`: one address for several shards."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer
 
 from cli.common import completion, options
 from cli.common.access import api_key_option
+lazy from raftbook.extras.shards.gateway import run
 
 app = typer.Typer(
     help="Run a gateway: a proxy that routes each request to the cluster that trades its symbol.", no_args_is_help=True
@@ -36,7 +35,5 @@ def start(
 
     It stores nothing, so you can run several and use another one when one fails.
     """
-    from raftbook.extras.shards.gateway import run
-
     del output  # A gateway's output is its log, on standard error.
     raise typer.Exit(run(shards, listen, api_key=api_key))

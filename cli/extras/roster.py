@@ -1,14 +1,15 @@
 """`raftbook account import`, and the names for `raftbook ranking --roster`."""
 
-from __future__ import annotations
-
+import re
 import tempfile
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlsplit
+lazy from decimal import Decimal
 
+import msgspec
 import typer
 
 from cli.common import options
@@ -18,14 +19,27 @@ from cli.display.output import print_result, wants_table
 from cli.display.tables import Column, FittingTable, Json
 from raftbook.basics.durable_files import write_whole
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, RaftbookError
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.client.values.documents import ApiKey, Ranking
-    from raftbook.extras.classroom.keys import PersonalKey
-    from raftbook.extras.classroom.naming import Naming
-    from raftbook.extras.classroom.owners import Owners
-    from raftbook.extras.classroom.people import Person, Roster, RosterDeposit
+from raftbook.vocabulary.types import MAX_INTEGER, Role
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.client.values.documents import ApiKey, Ranking
+lazy from raftbook.extras.classroom.cards import FIRST_LINES, link_of, sheet_of
+lazy from raftbook.extras.classroom.keys import PersonalKey, creation_of, keys_of
+lazy from raftbook.extras.classroom.naming import Naming, read_group
+lazy from raftbook.extras.classroom.owners import KnownKey, Owners
+lazy from raftbook.extras.classroom.people import (
+    REFERENCE_PREFIX,
+    Person,
+    Roster,
+    RosterDeposit,
+    check_owners,
+    mark_done,
+)
+lazy from raftbook.extras.classroom.pseudonyms import PSEUDONYM
+lazy from raftbook.extras.classroom.roster import read_roster
+lazy from raftbook.extras.files.orders.streams import CHUNK_BYTES
+lazy from raftbook.extras.files.orders.unpacking import whole
+lazy from raftbook.security.client_addresses import is_loopback
+lazy from raftbook.security.signing import parse_key
 
 _COMMANDS_AT_ONCE: Final = 200
 _AGAIN: Final = "run the same command again: it adds only what is missing"
@@ -46,8 +60,6 @@ def with_people(
     encoding: str | None,
 ) -> tuple[Ranking, dict[str, Person]]:
     """Returns the ranking, and the people of the roster in `file` by their accounts."""
-    from raftbook.extras.classroom.roster import read_roster
-
     data = _content(file)
 
     async def run(client: RaftbookClient) -> tuple[Ranking, dict[str, Person]]:
@@ -67,9 +79,6 @@ def with_people(
 
 
 def _content(file: str) -> bytes:
-    from raftbook.extras.files.orders.streams import CHUNK_BYTES
-    from raftbook.extras.files.orders.unpacking import whole
-
     try:
         with Path(file).open("rb") as stream:
             return whole(iter(partial(stream.read, CHUNK_BYTES), b""))
@@ -81,9 +90,6 @@ def _content(file: str) -> bytes:
 
 def _admin_secret(access: Access) -> bytes | None:
     """Returns the secret of the admin key, or None without an admin key."""
-    from raftbook.security.signing import parse_key
-    from raftbook.vocabulary.types import Role
-
     key = None if access.api_key is None else parse_key(access.api_key)
     return key.secret if key is not None and key.role is Role.ADMIN else None
 
@@ -136,12 +142,6 @@ def import_(
 
     It adds only what is missing, so you can run it again. The same admin key always prints the same cards.
     """
-    import msgspec
-
-    from raftbook.extras.classroom.cards import link_of, sheet_of
-    from raftbook.extras.classroom.naming import read_group
-    from raftbook.extras.classroom.roster import read_roster
-
     data = _content(file)
     naming = _naming(access, names=names, pseudonyms=pseudonyms)
     if page_url is not None:
@@ -210,8 +210,6 @@ def _naming(access: Access, *, names: bool, pseudonyms: bool) -> Naming:
 
 
 def _tell_of_cards(foreign: dict[str, str], keys: dict[str, PersonalKey], url: str) -> None:
-    from raftbook.security.client_addresses import is_loopback
-
     for account, key_id in foreign.items():
         tell(f"no card for {account}: another admin key made its key; import with that one, or revoke {key_id} first")
     if not keys:
@@ -242,8 +240,6 @@ def _unused(path: Path) -> Path:
 
 
 def _check_page_url(url: str) -> None:
-    import re
-
     if re.fullmatch(r"https://[\w.\[\]:-]{1,260}/?|http://(localhost|127[0-9.]+|\[::1\])(:[0-9]+)?/?", url) is None:
         raise WrongUsageError(
             "--page-url: expected an address such as https://exchange.example.com; on other machines, browsers sign "
@@ -262,8 +258,6 @@ def _write_cards(path: Path, sheet: str) -> None:
 
 
 def _check_cards_file(path: Path) -> None:
-    from raftbook.extras.classroom.cards import FIRST_LINES
-
     try:
         if path.exists() and not (path.is_file() and path.read_bytes().startswith(FIRST_LINES.encode())):
             raise WrongUsageError(f"{path} exists and is not a sheet of cards; name another file with --cards")
@@ -279,8 +273,6 @@ async def _checked(
 
     Raises InvalidCommandError if the roster conflicts with the exchange's state.
     """
-    from raftbook.extras.classroom.people import check_owners, mark_done
-
     earlier, is_complete = await _earlier_deposits(client)
     owners = await _owners(client, listed, earlier)
     roster = read(owners.imported)
@@ -296,10 +288,6 @@ def _refuse_foreign_pseudonyms(roster: Roster, listed: Sequence[ApiKey], api_key
     Each admin key derives different pseudonyms. So if the roster lists the same people, `api_key` would give them
     second accounts.
     """
-    from raftbook.extras.classroom.keys import keys_of
-    from raftbook.extras.classroom.pseudonyms import PSEUDONYM
-    from raftbook.security.signing import parse_key
-
     accounts = {account for key in listed for account in key["accounts"]}
     if api_key is None or any(person.account in accounts for person in roster.people):
         return
@@ -312,8 +300,6 @@ def _refuse_foreign_pseudonyms(roster: Roster, listed: Sequence[ApiKey], api_key
 
 
 async def _owners(client: RaftbookClient, listed: Sequence[ApiKey], paid: Iterable[tuple[str, str]]) -> Owners:
-    from raftbook.extras.classroom.owners import KnownKey, Owners
-
     fee_accounts = await client.fee_accounts()
     keys = (
         KnownKey(one["key_id"], one["name"], one["role"] == "trade", one["accounts"], one.get("revoked_at") is not None)
@@ -324,8 +310,6 @@ async def _owners(client: RaftbookClient, listed: Sequence[ApiKey], paid: Iterab
 
 async def _earlier_deposits(client: RaftbookClient) -> tuple[dict[tuple[str, str], str], bool]:
     """Returns the deposits of earlier imports, by account and reference, and whether the history is complete."""
-    from raftbook.extras.classroom.people import REFERENCE_PREFIX
-
     earlier: dict[tuple[str, str], str] = {}
     is_complete = True
     with own_words_for_gaps():
@@ -338,9 +322,6 @@ async def _earlier_deposits(client: RaftbookClient) -> tuple[dict[tuple[str, str
 
 def _keys(roster: Roster, api_key: str | None, listed: Sequence[ApiKey]) -> dict[str, PersonalKey]:
     """Returns each person's key, by account. Empty without an admin key."""
-    from raftbook.extras.classroom.keys import keys_of
-    from raftbook.security.signing import parse_key
-
     if api_key is None:
         return {}
     return keys_of((person.account for person in roster.people), parse_key(api_key), listed)
@@ -348,10 +329,6 @@ def _keys(roster: Roster, api_key: str | None, listed: Sequence[ApiKey]) -> dict
 
 async def _check_room(client: RaftbookClient, roster: Roster) -> None:
     """Raises InvalidCommandError if the deposits would overflow an asset's total, and so stop the import halfway."""
-    from decimal import Decimal
-
-    from raftbook.vocabulary.types import MAX_INTEGER
-
     new = [one for person in roster.people for one in person.deposits if not one.is_done]
     for totals in await client.money() if new else ():
         asset, taken = totals["asset"], Decimal(totals["net_deposits"]) + Decimal(totals["credit_limits"])
@@ -368,8 +345,6 @@ async def _send(client: RaftbookClient, people: Sequence[Person], keys: dict[str
 
     Returns how many deposits the exchange already had, and marks those as done.
     """
-    from raftbook.extras.classroom.keys import creation_of
-
     work: list[tuple[int, dict[str, object], RosterDeposit | None]] = []
     for person in people:
         if (own := keys.get(person.account)) is not None and own.key is not None and own.state == "new":

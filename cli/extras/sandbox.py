@@ -1,15 +1,14 @@
 """The commands `raftbook sandbox` and `raftbook sandbox run`."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os
 import re
 import shutil
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
+lazy import asyncio
 
 import typer
 
@@ -18,12 +17,12 @@ from cli.common.access import DEFAULT_URL
 from cli.display.errors import tell
 from cli.display.output import OutputFormat, print_json, wants_table
 from raftbook.errors import RaftbookError
-
-if TYPE_CHECKING:
-    from collections.abc import Collection
-
-    from raftbook.extras.sandbox.handle import Sandbox
-    from raftbook.extras.sandbox.options import Options
+lazy from raftbook.extras.local_cluster.local_cluster import run_until_ended
+lazy from raftbook.extras.sandbox.enclosure import namespace
+lazy from raftbook.extras.sandbox.enclosure.command import check_ports, enclosed, run_command
+lazy from raftbook.extras.sandbox.handle import Sandbox
+lazy from raftbook.extras.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
+lazy from raftbook.serving.process.imports import quick_imports
 
 app = typer.Typer()
 
@@ -60,8 +59,6 @@ class Market(NamedTuple):
     no_play_money: bool = options.flag("--no-play-money", "A new account has no money until it gets a deposit.")
 
     def asked(self, port: int, limits: Any) -> Options:
-        from raftbook.extras.sandbox.options import Options
-
         wanted = () if self.symbols is None else tuple(self.symbols.split(","))
         files = self.config, self.exchange_info
         prices, columns = tuple(self.prices or ()), tuple(self.named or ())
@@ -98,8 +95,6 @@ def sandbox(
     It has Binance's API, and any API key works. It listens only on this machine, and runs until Ctrl-C. Then its data
     is deleted.
     """
-    from raftbook.extras.local_cluster.local_cluster import run_until_ended
-
     if "run" in context.args:
         context.fail("Options go after `run`, as in `raftbook sandbox run --still -- python bot.py`.")
     if context.args:
@@ -124,10 +119,6 @@ def run(
     --reach. So it cannot trade at the real Binance, even with a real key. The exit code is the program's. This needs
     Linux.
     """
-    from raftbook.extras.sandbox.enclosure import namespace
-    from raftbook.extras.sandbox.enclosure.command import check_ports, enclosed, run_command
-    from raftbook.extras.sandbox.handle import Sandbox
-
     namespace.check_system()
     ports = reach or [], publish or []
     check_ports(*ports)
@@ -180,12 +171,8 @@ def _summarize(opened: Sandbox) -> None:
 
 
 async def _run(asked: Options, output: OutputFormat | None) -> None:
-    import asyncio
-
-    from raftbook.serving.process.imports import quick_imports
-
     with quick_imports():
-        from raftbook.extras.sandbox.director import running
+        from raftbook.extras.sandbox.director import running  # noqa: PLC0415 (see quick_imports)
 
     if asked.prices and wants_table(output):
         tell("reading the prices; a million trades take some seconds")
@@ -205,8 +192,6 @@ async def _run(asked: Options, output: OutputFormat | None) -> None:
 
 
 def welcome(announcement: Mapping[str, Any], symbols: Collection[str], *, has_play_money: bool = True) -> str:
-    from raftbook.extras.sandbox.options import CCXT_OPTIONS, ccxt_addresses
-
     url = announcement["url"]
     elsewhere = "" if url == DEFAULT_URL else f" --url {url}"
     command = f"book {next(iter(symbols))} --watch" if symbols else "instruments"

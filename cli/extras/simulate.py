@@ -1,28 +1,30 @@
 """The command `raftbook simulate`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn
+from typing import Final, NoReturn
 
 import typer
+lazy from rich.console import Group
+lazy from rich.table import Table
 
 from cli.common import options
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import OutputFormat, print_result, progress_bar
 from cli.display.tables import Column, FittingTable, Json
 from raftbook.basics.durable_files import write_whole
-
-if TYPE_CHECKING:
-    from rich.console import Group
-
-    from raftbook.extras.simulator.campaign import Summary
-    from raftbook.extras.simulator.life import Life
-    from raftbook.extras.simulator.mix import Focus
-    from raftbook.extras.simulator.remedies import Finding, Remedy
+lazy from raftbook.basics.child_processes import module_command, with_import_path
+lazy from raftbook.engine import is_compiled
+lazy from raftbook.extras.simulator.accidents import live_with_accidents
+lazy from raftbook.extras.simulator.campaign import Summary, Violation, run_campaign
+lazy from raftbook.extras.simulator.life import DEFAULT_STEPS, Life, live
+lazy from raftbook.extras.simulator.mix import NO_FOCUS, Focus
+lazy from raftbook.extras.simulator.payment_life import live_with_payments
+lazy from raftbook.extras.simulator.reach import never_seen, refused_shares
+lazy from raftbook.extras.simulator.remedies import MAX_SEEDS, REMEDIES, Finding, Remedy, as_markdown, find_all
+lazy from raftbook.extras.simulator.remedies import without as switched_off
 
 app = typer.Typer()
 
@@ -77,10 +79,6 @@ def simulate(
     The engine, order intake, Raft, log and snapshots run the production code. Network, disks, clocks and processes are
     simulated. The same seed always gives the same run. The exit code is 1 if a check fails.
     """
-    from raftbook.engine import is_compiled
-    from raftbook.extras.simulator.life import DEFAULT_STEPS
-    from raftbook.extras.simulator.remedies import without as switched_off
-
     if nodes is not None and nodes > MAX_NODES:
         raise WrongUsageError(f"--nodes takes 1 to {MAX_NODES}")
     if story and (seed is None or seeds not in (None, 1)):
@@ -114,8 +112,6 @@ def simulate(
 
 def _become_plain_python(context: typer.Context) -> NoReturn:
     """Reruns the command as plain Python. Remedies are switched off by patching, which compiled code ignores."""
-    from raftbook.basics.child_processes import module_command, with_import_path
-
     given = {name: value for name, value in context.params.items() if value is not None and value is not False}
     arguments = [f"--{name}" if value is True else f"--{name}={value}" for name, value in given.items()]
     command = [*module_command("cli.from_sources"), "simulate", *arguments]
@@ -123,8 +119,6 @@ def _become_plain_python(context: typer.Context) -> NoReturn:
 
 
 def _remedy_named(name: str) -> Remedy:
-    from raftbook.extras.simulator.remedies import REMEDIES
-
     remedy = next((remedy for remedy in REMEDIES if remedy.name == name), None)
     if remedy is None:
         names = "; ".join(remedy.name for remedy in REMEDIES)
@@ -137,17 +131,11 @@ def _focus(nodes: int | None, kind: str, remedy: Remedy | None) -> Focus:
 
     `--without REMEDY` gets the Focus that `--remedies` uses for that remedy, so a seed gives the same run in both.
     """
-    from raftbook.extras.simulator.mix import NO_FOCUS
-
     focus = remedy.focus if remedy is not None and remedy.life is _life(kind) else NO_FOCUS
     return focus._replace(member_count=nodes or focus.member_count)
 
 
 def _life(kind: str) -> Life:
-    from raftbook.extras.simulator.accidents import live_with_accidents
-    from raftbook.extras.simulator.life import live
-    from raftbook.extras.simulator.payment_life import live_with_payments
-
     return {"": live, "--accidents": live_with_accidents, "--payments": live_with_payments}[kind]
 
 
@@ -161,8 +149,6 @@ def _run(
     remedy: Remedy | None,
     output: OutputFormat | None,
 ) -> int:
-    from raftbook.extras.simulator.campaign import Violation, run_campaign
-
     done = 0
     with progress_bar("lives", count) as advance:
 
@@ -188,8 +174,6 @@ def _run(
 
 
 def _document(summary: Summary, first: int, steps: int, kind: str) -> Json:
-    from raftbook.extras.simulator.reach import never_seen, refused_shares
-
     return {
         "first_seed": first,
         "lives": summary.lives,
@@ -214,9 +198,6 @@ def _document(summary: Summary, first: int, steps: int, kind: str) -> Json:
 
 
 def _view(document: Json) -> Group:
-    from rich.console import Group
-    from rich.table import Table
-
     table = Table("what", title="raftbook simulate", title_justify="left", title_style="bold")
     table.add_column("how often", justify="right")
     for name in ("lives", "virtual_hours", "submissions", "answered", "executed", "entries", "terms", "messages"):
@@ -274,8 +255,6 @@ REMEDIES_COLUMNS: Final = (
 
 
 def _find_faults(jobs: int, write: str | None, output: OutputFormat | None) -> int:
-    from raftbook.extras.simulator.remedies import MAX_SEEDS, REMEDIES, as_markdown, find_all
-
     before, after = ("", "") if write is None else _around_the_table(Path(write))
     found = 0
 

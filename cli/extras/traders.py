@@ -1,10 +1,11 @@
 """The commands that make markets: `raftbook maker` and `raftbook traders`."""
 
-from __future__ import annotations
-
+import signal
 from collections.abc import Coroutine, Mapping
 from decimal import Decimal
 from typing import Annotated
+lazy import asyncio
+lazy import random
 
 import typer
 
@@ -14,6 +15,10 @@ from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_result
 from raftbook.basics.systems import END_SIGNALS, on_signal
 from raftbook.errors import InvalidCommandError, ProblemError
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.extras.maker.maker import Maker
+lazy from raftbook.extras.sandbox.guests import Guests
+lazy from raftbook.formats.json.numbers import number_text, parse_number
 
 app = typer.Typer()
 
@@ -50,9 +55,6 @@ def maker(
     It loses at most --subsidy per market. It needs more money than that as collateral, and prints how much. After a
     restart, it continues from its positions. Ctrl-C cancels all orders of its account.
     """
-    from raftbook.client import RaftbookClient
-    from raftbook.extras.maker.maker import Maker
-
     if bool(names) == takes_all:
         raise WrongUsageError("name the questions and contracts, or give --all without names")
     amount = _decimal(subsidy, "subsidy")
@@ -102,11 +104,6 @@ def traders(
     They use only the money that their accounts have. They run until Ctrl-C or until all instruments have ended, and
     then cancel the quotes. If they lose their connection, the exchange cancels all orders of the maker's account.
     """
-    import random
-
-    from raftbook.client import RaftbookClient
-    from raftbook.extras.sandbox.guests import Guests
-
     names = [name.strip() for name in accounts.split(",")]
     if len(names) > 2 or len(set(names)) < len(names) or not all(names):
         raise WrongUsageError("--accounts: name the maker's account, or two different ones, such as maker,taker")
@@ -134,9 +131,6 @@ async def _until_signal(work: Coroutine[object, object, None]) -> None:
     Further signals are ignored, so that they cannot interrupt the cleanup. For example, the `timeout` command sends two
     signals at once.
     """
-    import asyncio
-    import signal
-
     task = asyncio.ensure_future(work)
     signals: list[int] = []
 
@@ -155,8 +149,6 @@ async def _until_signal(work: Coroutine[object, object, None]) -> None:
 
 
 def _decimal(text: str | None, field: str) -> Decimal | None:
-    from raftbook.formats.json.numbers import number_text, parse_number
-
     if text is None:
         return None
     number = parse_number(text.encode(), -1)

@@ -1,7 +1,5 @@
 """`raftbook init`: checks the options, and writes all files of a new venue or none."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -9,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import typer
 
@@ -17,9 +15,16 @@ from cli.common import options
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_json, wants_table
 from raftbook.errors import AddressInUseError, CertificateError, ConfigError, RaftbookError
-
-if TYPE_CHECKING:
-    from cli.init.venue import Venue
+lazy from cli.commands.operating.account import new_key
+lazy from cli.init.venue import Venue, is_name
+lazy from raftbook.basics.durable_files import make_folder, write_whole
+lazy from raftbook.basics.host_names import HOST_NAME_PATTERN
+lazy from raftbook.basics.listening import ListenAddress
+lazy from raftbook.cluster.config.cluster_file import parse_config, shipped_configs
+lazy from raftbook.security.certificate_files import CertificateFolder
+lazy from raftbook.security.certificates import AUTHORITY_DAYS, LEAF_DAYS, node_names
+lazy from raftbook.security.client_addresses import is_loopback
+lazy from raftbook.security.signing import format_key
 
 app = typer.Typer()
 
@@ -59,10 +64,6 @@ def init(
 
     It starts nothing, overwrites nothing, and prints the next commands.
     """
-    from cli.commands.operating.account import new_key
-    from raftbook.cluster.config.cluster_file import parse_config
-    from raftbook.security.signing import format_key
-
     peer_port = peer_port or (port - 1000 if port - 1000 >= 1024 else 7101)
     keys = [new_key("admin", "admin", None)]
     try:
@@ -97,8 +98,6 @@ def init(
 
 
 def _warn_of_taken_ports(venue: Venue) -> None:
-    from raftbook.basics.listening import ListenAddress
-
     (node,) = venue.nodes
     for option, address in (("--port", node.api), ("--peer-port", node.peer)):
         with suppress(ConfigError):  # Ignore an address that this machine does not have: it may be assigned later.
@@ -114,11 +113,6 @@ def _warn_of_taken_ports(venue: Venue) -> None:
 def _checked_venue(
     folder: Path, source: str, hosts: Sequence[str], public_url: str | None, ports: tuple[int, int]
 ) -> Venue:
-    from cli.init.venue import Venue
-    from raftbook.cluster.config.cluster_file import shipped_configs
-    from raftbook.security.certificates import node_names
-    from raftbook.security.client_addresses import is_loopback
-
     if not str(folder).isprintable():
         raise WrongUsageError(f"the path {str(folder)!a} has an unprintable character; name another folder")
     if source not in shipped_configs():
@@ -142,9 +136,6 @@ def _checked_venue(
 
 def _origin(url: str, node_ports: Sequence[int]) -> str:
     """Returns the URL as browsers write it in the header Origin."""
-    from cli.init.venue import is_name
-    from raftbook.basics.host_names import HOST_NAME_PATTERN
-
     match = re.fullmatch(r"https://([^:/]+)(?::([0-9]{1,5}))?/?", url.lower())
     if match is None or not HOST_NAME_PATTERN.fullmatch(match[1]) or not is_name(match[1]):
         raise WrongUsageError(
@@ -161,10 +152,6 @@ def _origin(url: str, node_ports: Sequence[int]) -> str:
 
 def _write(venue: Venue, files: Mapping[str, str]) -> None:
     """Writes the certificates, and then `files`. After an error or Ctrl-C, it removes all that it has made."""
-    from raftbook.basics.durable_files import make_folder, write_whole
-    from raftbook.security.certificate_files import CertificateFolder
-    from raftbook.security.certificates import AUTHORITY_DAYS, LEAF_DAYS
-
     folder = venue.folder
     # A node that finds old data would ignore the new keys.
     if found := [name for name in (*files, "certs", "data") if os.path.lexists(folder / name)]:

@@ -4,8 +4,6 @@ One node runs where `init` ran, and keeps its data in the venue's folder. Severa
 deploy/raftbook@.service. Either way, a node has the same data whether a person or systemd starts it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -7,8 +7,6 @@
 Outside the site, they are plain links. A link that leads nowhere ends the build, also in an included file.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

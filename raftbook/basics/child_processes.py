@@ -4,8 +4,6 @@ The working folder is left out of that path. Python would search it first, so a 
 place of Python's own.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import os
 import re

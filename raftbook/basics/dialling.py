@@ -5,8 +5,6 @@ parallel (RFC 8305). Each connection looks its name up again. If that is slow or
 found last.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ipaddress
@@ -16,7 +14,7 @@ import weakref
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Executor, Future
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from aiohappyeyeballs import AddrInfoType, start_connection
 
@@ -28,7 +26,6 @@ LOOKUP_TIMEOUT_S: Final = 30.0
 HEAD_START_S: Final = 0.25
 """The delay before the next address is tried. It is also the wait for a new lookup before cached addresses are used."""
 
-_Result = TypeVar("_Result")
 _SOCKETS: Final[weakref.WeakKeyDictionary[socket.socket, os.stat_result]] = weakref.WeakKeyDictionary()
 """The sockets of all diallers, each with the identity of its descriptor."""
 
@@ -175,8 +172,8 @@ class _DaemonThreads(Executor):
     Only the loop's thread touches the future. Under gevent, its lock cannot wake another thread.
     """
 
-    def submit(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> Future[_Result]:
-        result, loop = Future[_Result](), asyncio.get_running_loop()
+    def submit[ResultT](self, function: Callable[..., ResultT], /, *arguments: Any, **named: Any) -> Future[ResultT]:
+        result, loop = Future[ResultT](), asyncio.get_running_loop()
         result.set_running_or_notify_cancel()
 
         def run() -> None:

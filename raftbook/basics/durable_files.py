@@ -4,8 +4,6 @@ Every atomic replacement of a file uses `replacing`. The exception is a node's s
 its `Disk`, because that has reserved space and can be simulated.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

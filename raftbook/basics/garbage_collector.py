@@ -1,7 +1,5 @@
 """Tunes the garbage collector of nodes and instances to scan young objects often, and the book rarely or never."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

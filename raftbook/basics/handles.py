@@ -4,8 +4,6 @@ The child prints a line of JSON when it is ready, and a line with `error` when i
 its standard input.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess
@@ -13,6 +11,7 @@ import sys
 import threading
 from contextlib import suppress
 from typing import Any, Final
+lazy import asyncio
 
 from raftbook import errors
 from raftbook.basics.child_processes import find_python, module_command, with_import_path
@@ -97,8 +96,6 @@ def read_question() -> bytes:
 
 async def until_parent_ends() -> None:
     """Returns when the parent calls `Child.end`, or is gone."""
-    import asyncio  # noqa: PLC0415 (the parent needs none)
-
     if IS_WINDOWS:  # Windows has no fork, so standard input closes when the parent exits.
         await read_when_ready(sys.stdin.fileno(), 1)
         return

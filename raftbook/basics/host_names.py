@@ -1,7 +1,5 @@
 """The pattern of a valid host name, for configurations and certificates."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

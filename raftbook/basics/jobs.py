@@ -4,8 +4,6 @@ A job that catches its own errors must report them here. Nothing awaits its resu
 unnoticed.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from enum import Enum

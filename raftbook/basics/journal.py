@@ -1,7 +1,5 @@
 """Marks log lines with their priority for systemd's journal, so that `journalctl -p warning` finds them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Final, TextIO

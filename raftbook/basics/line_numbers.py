@@ -1,7 +1,5 @@
 """Formats a list of line numbers for a message. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Finds the names that a user may have meant. Pure."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable
 from itertools import islice

@@ -1,7 +1,5 @@
 """The forms in which the exchange stores a program's own ids, such as the reference of a payment. Pure."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 from numbers import Integral, Real
 from typing import Any

@@ -1,7 +1,5 @@
 """Writes to standard error without waiting for its reader, so that a stalled log collector cannot stop a server."""
 
-from __future__ import annotations
-
 import atexit
 import io
 import os

@@ -1,7 +1,5 @@
 """Tells systemd that a process has started and is alive (`man 3 sd_notify`). Without systemd, this does nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import faulthandler

@@ -1,7 +1,5 @@
 """Starts tasks that nobody awaits. asyncio reports a failed task only once it is dropped, which may be never."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -1,16 +1,12 @@
 """Real threads, also in a program in which gevent has replaced threads by greenlets. gevent is never imported first."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time
 from collections.abc import Callable
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from concurrent.futures import Future
+from typing import Any
+lazy from concurrent.futures import Future
 
 
 def has_greenlets() -> bool:

@@ -1,11 +1,10 @@
 """The client's commands: orders, the operator's commands, and other requests that change something."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterable, AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Final, Unpack, cast
+from datetime import date
+from typing import Final, Unpack, cast
 
 import msgspec
 from msgspec import UNSET
@@ -36,11 +35,7 @@ from raftbook.client.values.plain_values import plain
 from raftbook.client.values.tables import documents_of
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import AddInstrument
-
-if TYPE_CHECKING:
-    from datetime import date
-
-    from raftbook.client.values.documents import Changes, FixSession, Order, OrderFields, Report
+lazy from raftbook.client.values.documents import Changes, FixSession, Order, OrderFields, Report
 
 COMPARE_TIMEOUT_S: Final = 600.0
 """The timeout of `compare_checkpoint`. It is long, since the instance may read all its stored block hashes."""

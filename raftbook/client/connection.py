@@ -1,14 +1,12 @@
 """The connection to a cluster: which nodes it has, which one is in use, and how a request reaches one."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, contextmanager, nullcontext
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Self, cast
+from typing import Any, Final, Self, cast
 
 from msgspec import UNSET
 
@@ -46,9 +44,7 @@ from raftbook.client.values.own_ids import AccountLike
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
 from raftbook.notary.voters import Voters
 from raftbook.security.signing import MEMBERS_HEADER
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Cluster, ReadOptions, Report
+lazy from raftbook.client.values.documents import Cluster, ReadOptions, Report
 
 READ_WAIT_S: Final = 5.0
 """The longest time that a read waits for its node to reach the requested log index."""

@@ -1,12 +1,10 @@
 """Follows GET /v1/history/rows from a cursor, for `RaftbookClient.follow_history` and `raftbook history follow`."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import AsyncGenerator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, cast
 
 from raftbook.client.connection import Connected
 from raftbook.client.policy.backoff import backoff_s
@@ -14,9 +12,7 @@ from raftbook.client.policy.nodes import is_passing_fault, may_serve_later
 from raftbook.client.values.answers import Answer, document_of
 from raftbook.errors import NotHeldError, NotReadyError, ProblemError, RaftbookError
 from raftbook.security.signing import NODE_HEADER
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Cluster
+lazy from raftbook.client.values.documents import Cluster
 
 POLL_S: Final = 0.2
 """The pause after a stretch that has reached the end of the log."""

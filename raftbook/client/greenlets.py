@@ -4,8 +4,6 @@ gevent's locks, and so a `Future`, belong to one thread. So the client's thread 
 gevent's event loop, and the hub completes the future.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Callable, Coroutine

@@ -1,12 +1,10 @@
 """Reads lists up to a limit, or page by page to their end. Each table says whether a limit has cut it."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import aclosing
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias, cast
+from typing import Any, Final, Literal, TypeAlias, cast
 from zlib import crc32
 
 from raftbook.client.values.answers import Answer, document_of
@@ -14,13 +12,11 @@ from raftbook.client.values.arguments import texts
 from raftbook.client.values.plain_values import plain
 from raftbook.client.values.tables import IncompleteWarning, Table, documents_of
 from raftbook.errors import ProblemError
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Candle, Candles, ReadOptions, Trade
+lazy from raftbook.client.values.documents import Candle, Candles, ReadOptions, Trade
 
 Limit: TypeAlias = int | Literal["all"] | None
 """The most rows to return, or "all". None means the default of the read."""
-Ask: TypeAlias = partial[Coroutine[Any, Any, Answer]]
+type Ask = partial[Coroutine[Any, Any, Answer]]
 """Sends the request for one page. It holds the path and the filters, and takes the options and more parameters."""
 
 DEFAULT_TRADES: Final = 100

@@ -1,11 +1,9 @@
 """The client's reads: orders, books, the history, the cluster, and texts that the voters sign."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Literal, Unpack, cast, overload
+from typing import Any, Final, Literal, Unpack, cast, overload
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -40,44 +38,42 @@ from raftbook.errors import ProblemError, UnreachableError
 from raftbook.notary.handovers import handovers_in
 from raftbook.notary.voters import Voters
 from raftbook.vocabulary.types import MAX_ENDED
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import (
-        Account,
-        AccountSummary,
-        AccountValue,
-        Adjustment,
-        ApiKey,
-        Asset,
-        AssetTotals,
-        Balance,
-        Book,
-        Candle,
-        Cluster,
-        DryRun,
-        DryRunReport,
-        Event,
-        Fill,
-        FixSession,
-        Hold,
-        Instrument,
-        LedgerLine,
-        Need,
-        Node,
-        OperatorNeed,
-        Order,
-        OrderBook,
-        Payment,
-        Payout,
-        Position,
-        Question,
-        Ranking,
-        ReadOptions,
-        Tickers,
-        Timetable,
-        Trade,
-        Usage,
-    )
+lazy from raftbook.client.values.documents import (
+    Account,
+    AccountSummary,
+    AccountValue,
+    Adjustment,
+    ApiKey,
+    Asset,
+    AssetTotals,
+    Balance,
+    Book,
+    Candle,
+    Cluster,
+    DryRun,
+    DryRunReport,
+    Event,
+    Fill,
+    FixSession,
+    Hold,
+    Instrument,
+    LedgerLine,
+    Need,
+    Node,
+    OperatorNeed,
+    Order,
+    OrderBook,
+    Payment,
+    Payout,
+    Position,
+    Question,
+    Ranking,
+    ReadOptions,
+    Tickers,
+    Timetable,
+    Trade,
+    Usage,
+)
 
 DIGEST_WAIT_S: Final = 600.0
 """The extra time that the client allows a node to compute the digest of its state. A snapshot may take as long."""

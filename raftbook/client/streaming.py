@@ -1,7 +1,5 @@
 """Opens the client's feeds, live books and sessions, which use WebSockets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Literal
 

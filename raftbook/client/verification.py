@@ -5,21 +5,17 @@ under load. The digest of the whole state is compared between nodes that compute
 Histories are compared by checksums of the parts that they share. All of this needs a key for all accounts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from raftbook.client.histories import NodeHistory, ask_checksums, ask_histories, shared_parts, unfinished
 from raftbook.client.policy.backoff import backoff_s
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
-
-if TYPE_CHECKING:
-    from raftbook.client.reads import Reads
+lazy from raftbook.client.reads import Reads
 
 HISTORY_WAIT_S: Final = 10.0
 """The time that `verify` waits for histories that are catching up."""

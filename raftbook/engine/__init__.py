@@ -31,6 +31,7 @@ Each file imports only files that are listed below it, except for two types that
     admin/api_keys.py                 commands about API keys
     admin/nodes.py                    which nodes belong to the cluster, and which of them should vote
 
+    fix_sessions/session_commands.py  commands of FIX sessions: connections, marks, and requests about orders
     fix_sessions/invariants.py        the invariants of sessions
     fix_sessions/rows.py              sessions in a snapshot
     fix_sessions/table.py             all sessions, and which of them gets which report; interfaces read it
@@ -39,7 +40,6 @@ Each file imports only files that are listed below it, except for two types that
     fix_sessions/session.py           one session: its connection, and the names of its orders
     fix_sessions/outbox.py            a session's latest reports, and their outgoing sequence numbers
 
-    orders/session_commands.py        commands of FIX sessions: connections, marks, and requests about orders
     orders/list_commands.py           `new_list`: two or three orders that are accepted together, or not at all
     orders/replace_commands.py        `replace`: an order changes, and the others of its list follow
     orders/order_commands.py          new orders and cancels: recognizes repeated ones, checks them, carries them out
@@ -118,8 +118,6 @@ Three decisions shape the code:
 
 docs/engine.md shows how to use it as a library.
 """
-
-from __future__ import annotations
 
 from typing import Final
 

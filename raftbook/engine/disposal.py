@@ -5,8 +5,6 @@ Orders, levels and accounts point at each other, and a node never scans old obje
 pause it for seconds. So the links are cut here, and reference counts do the rest.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, final
 
 from raftbook.engine.book.account import Account

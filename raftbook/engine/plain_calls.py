@@ -5,8 +5,6 @@ These functions set the fields that request.py would read from the bytes of the 
 ValueError for an argument that the log could not hold. Everything else is validated as for any other command.
 """
 
-from __future__ import annotations
-
 from operator import index, ne
 from typing import TYPE_CHECKING, Final, Protocol, SupportsIndex
 

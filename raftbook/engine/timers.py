@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The timers: all that happens at a log time, without a command. They run before an entry's first command."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, final
 

@@ -4,8 +4,6 @@ A node may lie about the log time, to make old checkpoints look recent. So the v
 From then on, the seconds of the checkpoints must keep pace with this machine's steady clock.
 """
 
-from __future__ import annotations
-
 import time
 from math import inf
 from typing import Final

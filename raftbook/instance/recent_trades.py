@@ -1,7 +1,5 @@
 """The latest trades of the tape, packed, so that own fills can be compared with them. Pure."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple
 

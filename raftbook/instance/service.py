@@ -6,8 +6,6 @@ A local client must show the instance's own key, so that other users of the mach
 decides what that key may do.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 import weakref

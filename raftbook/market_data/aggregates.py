@@ -1,7 +1,5 @@
 """Aggregates: the trades that one taker made in a row, at one price and in one entry of the log. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Candles of a minute, an hour and a day are stored. Longer candles are built from
 trades. An interval without a trade has no candle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import date
 from functools import reduce

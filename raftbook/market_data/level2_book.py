@@ -10,8 +10,6 @@ the next change of a level corrects whatever was missed before.
 | a level that comes or goes           | O(log levels), amortized (sortedcontainers) |
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, ValuesView
 from itertools import islice
 from typing import Final, Protocol

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Sums up trades into candles of a minute, or of a second. Pure."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, final
 
 from raftbook.market_data.candles import MINUTE_NS, Candle

@@ -1,7 +1,5 @@
 """The value types of market data. They hold only what the market may see, so no hidden quantity."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from operator import attrgetter
 from typing import NamedTuple

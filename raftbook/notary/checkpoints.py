@@ -20,8 +20,6 @@ lines. With them, no node can speak for another, or replay what a majority once 
     voters 7dKp…              the SHA-256 of its list of voters then
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Mapping

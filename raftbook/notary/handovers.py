@@ -19,8 +19,6 @@ A signed list carries its handovers as signature lines: `— raftbook/handover` 
 of signed notes skip the lines of unknown keys, so the list remains an ordinary note.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

@@ -8,8 +8,6 @@ A verifier key is `NAME+hex(key id)+base64(1, public key)`. The key id is the fi
 the public key. It only says which key to try.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, b64encode, urlsafe_b64decode, urlsafe_b64encode
 from hashlib import sha256

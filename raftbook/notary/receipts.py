@@ -10,8 +10,6 @@ A balance receipt lists each asset that is not zero, sorted. A fill receipt has 
 line. If the account has traded with itself, it has both fills, the maker's first.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple

@@ -13,8 +13,6 @@ Nodes sign only their current list. A reader that trusts an older list follows t
 these do not reach the current list, it still accepts that list if a majority of the last trusted one has signed it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -20,12 +20,9 @@ worth            the value of an account in one asset
 attention        problems of markets, the cluster and nodes that need an operator; caps warns before a cap is reached
 """
 
-from __future__ import annotations
+from typing import Protocol
 
-from typing import TYPE_CHECKING, Protocol
-
-if TYPE_CHECKING:
-    from raftbook.engine.exchange import Exchange
+lazy from raftbook.engine.exchange import Exchange
 
 
 class State(Protocol):

@@ -1,7 +1,5 @@
 """Queries about accounts and their money. An account needs no registration, so any name is valid."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator
 from typing import NamedTuple

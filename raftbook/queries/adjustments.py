@@ -1,7 +1,5 @@
 """Queries about corrections, dividends and questions, and dry runs of their commands."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Decides which other trades a `correct_trade` must include, so that the engine can recompute the last price."""
 
-from __future__ import annotations
-
 from raftbook.engine.corrections.broken_trades import with_other_trades
 from raftbook.queries import State
 from raftbook.vocabulary.commands import CorrectTrade

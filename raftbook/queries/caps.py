@@ -1,7 +1,5 @@
 """Warns when the exchange nears one of its fixed capacity limits (caps)."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """Queries about contracts: who holds positions, and what a settlement would pay."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 

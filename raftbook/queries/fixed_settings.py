@@ -1,7 +1,5 @@
 """The settings of an instrument or an asset that cannot change, and the messages that suggest alternatives."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

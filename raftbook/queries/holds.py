@@ -1,7 +1,5 @@
 """Queries about the open holds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The state as a FIX session's connection reads it. It is compiled, since every request and report uses it."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from raftbook.engine.fix_sessions.session import Session

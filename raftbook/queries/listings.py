@@ -3,8 +3,6 @@
 An instrument is *current* until it has ended and has no positions. A question is current while one of its answers is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Reversible
 from typing import NamedTuple
 

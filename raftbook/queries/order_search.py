@@ -1,7 +1,5 @@
 """Finds orders among very many, all at one log index. These reads can be large (see slices.py)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterator
 from heapq import merge

@@ -4,8 +4,6 @@
 The exchange remembers all live orders, and the most recently ended ones.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final, NamedTuple
 

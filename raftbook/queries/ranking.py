@@ -1,7 +1,5 @@
 """Ranks accounts by profit. queries/worth.py computes their values. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from heapq import heappop, heappush
 

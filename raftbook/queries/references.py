@@ -1,7 +1,5 @@
 """Queries about the references of payments."""
 
-from __future__ import annotations
-
 from raftbook.engine.ledger.references import index_to_search, takes_new, terms_of
 from raftbook.queries import State
 from raftbook.vocabulary.records import HoldRecord

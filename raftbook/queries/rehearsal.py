@@ -1,7 +1,5 @@
 """A dry run of several commands: the engine executes them on a copy of the state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final

@@ -1,7 +1,5 @@
 """Queries about FIX sessions, as an operator sees them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection
 from typing import NamedTuple

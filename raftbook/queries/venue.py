@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Queries about the venue as a whole. This file is compiled, since every order of a Binance client uses it."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

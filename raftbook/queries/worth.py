@@ -3,8 +3,6 @@
 Amounts have 18 decimals (`fine_units`). Sums are exact, and are rounded only once, for display.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import islice

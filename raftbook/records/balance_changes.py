@@ -1,7 +1,5 @@
 """Says what an event does to balances. The feeds, the history and the protocols all ask here. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

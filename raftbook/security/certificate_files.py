@@ -3,8 +3,6 @@
 A private key's file is readable only by its owner, and is never overwritten. A certificate is replaced atomically.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

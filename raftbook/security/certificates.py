@@ -5,8 +5,6 @@ A node's certificate has the node's id, for its peers, and the hosts at which cl
 of a node. Keys are ECDSA on P-256, which OpenSSL, browsers and curl support.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Iterable, Sequence

@@ -7,14 +7,12 @@ A reverse proxy connects in place of its clients, and appends each client's addr
 Anybody can send such a header, so an entry counts only if a trusted proxy from the configuration has written it.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
-_Ip: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
+type _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 IPV6_SITE_BITS: Final = 56
 """The length of the prefix that a provider assigns to one site (RIPE-690). The site can use every address in it."""

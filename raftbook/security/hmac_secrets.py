@@ -4,8 +4,6 @@ Such a secret is shared by both sides, so it must not be in the log. Nodes deriv
 secret, which is in a file on every node. Anyone who can read this file can sign for all accounts.
 """
 
-from __future__ import annotations
-
 import hmac
 from hashlib import sha256
 from pathlib import Path

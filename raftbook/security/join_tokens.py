@@ -10,8 +10,6 @@ is not sent: the new machine uses it to verify the first node that it connects t
 certificate.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Final, NamedTuple

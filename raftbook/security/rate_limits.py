@@ -5,8 +5,6 @@ A bucket is stored as one number, the time at which it will be full again. That 
 rate algorithm (ITU-T I.371).
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, deque
 from collections.abc import Callable, Hashable

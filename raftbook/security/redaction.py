@@ -6,8 +6,6 @@ It hides the login before the host, the values of query parameters, the fragment
 The host, the path and the names of the parameters stay. Logs and error messages pass through this. Pure.
 """
 
-from __future__ import annotations
-
 import re
 from re import Match
 from typing import Final

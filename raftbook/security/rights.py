@@ -1,7 +1,5 @@
 """Says which payments need a key for all accounts. Pure."""
 
-from __future__ import annotations
-
 from raftbook.vocabulary.commands import Deposit, Transfer, TransferList, Withdraw
 from raftbook.vocabulary.types import LegType
 

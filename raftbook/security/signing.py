@@ -22,8 +22,6 @@ Pure: the caller passes the time and the nonce. A key, a signature and a nonce e
 key may have white space around it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from base64 import b64decode, urlsafe_b64encode
@@ -34,6 +32,7 @@ from urllib.parse import parse_qsl
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+lazy from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from raftbook.errors import InvalidKeyError
 from raftbook.vocabulary.types import KEY_ID_PATTERN, Role
@@ -131,8 +130,6 @@ def derive_public_key(secret: bytes) -> str:
 def secret_as_pem(secret: bytes) -> str:
     """The secret for programs that sign with an Ed25519 key in PEM format (PKCS#8)."""
     # Imported here, since it would slow down the start of every client.
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat  # noqa: PLC0415
-
     key = Ed25519PrivateKey.from_private_bytes(secret)
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 

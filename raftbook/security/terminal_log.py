@@ -3,8 +3,6 @@
 The terminal may be the only log. So an event keeps its text and all its values, unless a table below says otherwise.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

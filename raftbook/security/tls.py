@@ -7,19 +7,18 @@ Peers use TLS 1.3 and show their certificates to each other. Clients use TLS 1.2
 CertificateError names the file and the command that repairs it. OpenSSL's errors do not.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, NoReturn
+from typing import Any, Final, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
 
-from raftbook.errors import CertificateError
+lazy from cryptography import x509
 
-if TYPE_CHECKING:
-    from cryptography import x509
+from raftbook.errors import CertificateError
+lazy from raftbook.security import certificates
+lazy from raftbook.security.certificate_files import CertificateFolder, read_certificates, read_key
 
 _HTTP: Final = "http/1.1"
 
@@ -148,9 +147,6 @@ def files_of_client(context: ssl.SSLContext) -> ClientFiles:
 
 def cure_of_refusal(files: ClientFiles) -> str:
     """Returns advice for a client that was refused by a node that requires a client certificate."""
-    from raftbook.security import certificates  # noqa: PLC0415 (as in check_node_files)
-    from raftbook.security.certificate_files import CertificateFolder, read_certificates  # noqa: PLC0415 (likewise)
-
     if files.certificate_file is None:
         return "give yours with --cert-file and --cert-key-file (`raftbook certs client NAME` creates one)"
     file = Path(files.certificate_file)
@@ -171,9 +167,6 @@ def check_node_files(files: TlsFiles, node_id: str, hosts: Sequence[str], *, now
     Raises CertificateError if a file is not suitable for a node with this id on these hosts.
     """
     # Imported here, so that clients and nodes without TLS do not load cryptography.
-    from raftbook.security import certificates  # noqa: PLC0415 (see above)
-    from raftbook.security.certificate_files import CertificateFolder, read_certificates, read_key  # noqa: PLC0415
-
     folder, ca_folder = CertificateFolder(files.certificate_file.parent), CertificateFolder(files.ca_file.parent)
     authorities = read_certificates(
         files.ca_file, remedy=f"copy the ca.pem of the cluster there, or create a CA with {ca_folder.command('init')}"

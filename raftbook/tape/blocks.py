@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Hashes the tape. Each second of it is a block, and the blocks are the leaves of an RFC 6962 Merkle tree."""
 
-from __future__ import annotations
-
 from collections import deque
 from hashlib import sha256
 from struct import Struct

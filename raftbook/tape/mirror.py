@@ -15,8 +15,6 @@ It then checks only that such records are consistent with each other. It cannot 
 book, or that its symbol is never listed again.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import TYPE_CHECKING, Final, final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Building blocks for reading and writing canonical CBOR, and a decoder that rejects all tags."""
 
-from __future__ import annotations
-
 from typing import IO, TYPE_CHECKING, Any, Final, NoReturn, cast
 
 import cbor2

@@ -5,8 +5,6 @@ They are stored on disk, so a code never changes its meaning. The engine compare
 enums that types.py builds from them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 NONE: Final = -1

@@ -5,8 +5,6 @@ Fields that were added later come after `not_after`. They are left out if none o
 commands of older releases are still valid. A form that is longer than needed is refused.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from itertools import pairwise
 from typing import Any, Final, cast, final

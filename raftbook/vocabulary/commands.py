@@ -9,8 +9,6 @@ not a command become a `Malformed`. The engine does the checks that need its sta
 whether the price is on its tick.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from enum import Flag as EnumFlag
 from typing import Annotated, Any, Final, NamedTuple, cast, get_args

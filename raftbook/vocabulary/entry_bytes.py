@@ -6,8 +6,6 @@ entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]
 A DivisibleEntry begins with 2 instead of 1.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, UNSIGNED, CborReader, encode_item, size_of_string

@@ -8,8 +8,6 @@ reasons are text. So equal events have equal bytes.
 A refusal holds the refused command as `[type number, field, …]`. The engine copies it from the bytes of the command.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec

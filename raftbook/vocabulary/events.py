@@ -11,8 +11,6 @@ repeated submission, which changes nothing. `log_index` is the place of the entr
 log time in nanoseconds. An event caused by a schedule has the time of that step, which may be earlier.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Final, NamedTuple
 
 from msgspec import Struct

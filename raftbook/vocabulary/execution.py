@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The results of a log entry and of its submissions. They stay encoded until they are read."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, final
 

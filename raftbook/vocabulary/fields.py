@@ -6,14 +6,12 @@ the JSON Schema. For example, this declares an optional price of a command:
     price: Annotated[Number, Amount("The limit price, a multiple of the tick size.", "100.25")] | None
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable, Mapping
 from enum import Enum, auto
 from functools import cache
 from types import NoneType, UnionType
 from typing import (
-    TYPE_CHECKING,
     Annotated,
     Any,
     Final,
@@ -56,9 +54,6 @@ from raftbook.vocabulary.types import (
     TradingStatus,
     Weekday,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
 
 # --- In commands -----------------------------------------------------------------------------------------------------
 

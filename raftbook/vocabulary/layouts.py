@@ -9,8 +9,6 @@ Such fields are stored up to the last one that is set. A field must not be set b
 keep their digests, and older snapshots their bytes.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING, Any, final, get_args
 

@@ -4,8 +4,6 @@
 It takes only what `decode_command` would take at feature level 9. That function reads all else, and names each fault.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, final
 
 from mypy_extensions import i64

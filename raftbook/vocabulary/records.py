@@ -1,7 +1,5 @@
 """Records that the exchange keeps, and that events contain: instruments, keys, nodes, assets, accounts, sessions."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, NamedTuple
 
 from raftbook.vocabulary.fields import (

@@ -4,8 +4,6 @@
 A history keeps only the digest of an old payment. The log has such digests, so they never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import blake2b
 

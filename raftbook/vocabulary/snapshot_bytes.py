@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The envelope of a snapshot: wraps plain data with a version and a digest."""
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import Final
 

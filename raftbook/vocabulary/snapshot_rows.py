@@ -7,9 +7,8 @@ gets a new field as a record does (layouts.py).
 can run (yielding.py).
 """
 
-from __future__ import annotations
-
 import re
+from collections.abc import Iterable
 from typing import (
     TYPE_CHECKING,
     Annotated,
@@ -72,9 +71,6 @@ from raftbook.vocabulary.types import (
     TradingStatus,
     TransferType,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
 
 PlainValue = int | str | bytes | bool | None | list["PlainValue"]
 

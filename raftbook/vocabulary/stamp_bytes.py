@@ -5,8 +5,6 @@ stamp     STAMPED, sender (8 bytes), number (4), after (4), until (4, in minutes
 refusal   REFUSED, the fields of an AdmissionRefusal in MessagePack
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import Final, NamedTuple, final
 

@@ -3,8 +3,6 @@
 docs/reference/stamps.md has the protocol. This file is not compiled, since mypyc refuses methods of named tuples.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

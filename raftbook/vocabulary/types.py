@@ -4,8 +4,6 @@
 The log holds the number of an enum's member. The numbers never change (codes.py). JSON has the member's `label`.
 """
 
-from __future__ import annotations
-
 import re
 from enum import IntEnum, StrEnum
 from typing import TYPE_CHECKING, Final, NamedTuple, final

@@ -4,8 +4,6 @@ Python switches between threads by itself. Compiled code does so only when it ca
 compiled. Without it, a compiled node would stall for 3 s while it restores a million orders.
 """
 
-from __future__ import annotations
-
 
 def let_others_run() -> None:
     """Call this for each order, or piece of a file, in a long loop. It takes 50 ns.

@@ -1,7 +1,5 @@
 """No process of raftbook runs the Python files of the folder in which a user has started it."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

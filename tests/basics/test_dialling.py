@@ -1,7 +1,5 @@
 """Sockets that are handed to uvloop. tests/client/values/test_names.py has names and addresses."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """A file is replaced whole or not at all. tests/system/test_power_cuts.py shows that it survives a loss of power."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """A node never looks for cycles among what is old. So nothing that comes and goes may leave any."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

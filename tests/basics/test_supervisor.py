@@ -1,7 +1,5 @@
 """What a process tells systemd."""
 
-from __future__ import annotations
-
 import faulthandler
 import os
 import socket

@@ -1,7 +1,5 @@
 """No task ends unseen, even if somebody keeps it."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

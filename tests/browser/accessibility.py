@@ -1,7 +1,5 @@
 """Checks a page with axe-core, which tools/pages locks."""
 
-from __future__ import annotations
-
 import subprocess
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The browser of the tests: Debian's chromium, driven by playwright."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

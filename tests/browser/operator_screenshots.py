@@ -4,8 +4,6 @@ It starts a node of its own. The files admin.png and question.png are those of d
 The others show the further views.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import tempfile

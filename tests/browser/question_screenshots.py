@@ -4,8 +4,6 @@ It starts a node of its own. The files questions.png and ranking.png are those o
 view on a phone and on a desk, light and dark.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import sys

@@ -3,8 +3,6 @@
 The files page-*.png are those of docs/images. The others show the further views of a phone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

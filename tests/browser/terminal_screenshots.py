@@ -3,8 +3,6 @@
 It runs the demo and a sandbox of its own, and takes about two minutes. The files are those of docs/images.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import re

@@ -1,7 +1,5 @@
 """The pages' loops back off from busy nodes, and return in time. The tests count requests on a clock of their own."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.browser.test_modules import blank, run  # noqa: F401 (a fixture)

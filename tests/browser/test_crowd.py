@@ -1,7 +1,5 @@
 """Ten phones bet on one answer within two seconds, against the real maker. `pytest -s` prints how many were served."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import sys

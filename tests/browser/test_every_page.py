@@ -3,8 +3,6 @@
 With SCREENSHOTS=FOLDER in the environment, the tests save what they see.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Final

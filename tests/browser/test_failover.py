@@ -1,7 +1,5 @@
 """All three pages lose their node, the leader of a cluster with keys and TLS, and go on at another."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

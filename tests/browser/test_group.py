@@ -1,7 +1,5 @@
 """The operator imports a roster, a person follows their link, and a projector shows the ranking."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

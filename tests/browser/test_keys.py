@@ -1,7 +1,5 @@
 """The page over a node that wants API keys."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from contextlib import asynccontextmanager

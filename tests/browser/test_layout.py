@@ -1,7 +1,5 @@
 """Where things are on a phone, a tablet and a desk, and what the operator's page says of nodes that are down."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

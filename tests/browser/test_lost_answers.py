@@ -1,7 +1,5 @@
 """The trading page finds out what became of a command whose answer was lost. It only reads for that."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """The page's modules that touch no document, in a browser, as they run in it; numbers are held against Python's own."""
 
-from __future__ import annotations
-
 import json
 import random
 import re

@@ -1,7 +1,5 @@
 """A game that `raftbook init` wrote, played on a phone through its Caddyfile."""
 
-from __future__ import annotations
-
 import re
 import shutil
 

@@ -1,7 +1,5 @@
 """The page for people who are no traders, on a phone, over a venue that has only questions."""
 
-from __future__ import annotations
-
 import json
 import time
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The trading page does not continue in a cluster that was recovered."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """/docs lists every operation, and draws its details only when the reader opens it."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

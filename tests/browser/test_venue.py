@@ -1,7 +1,5 @@
 """The operator's page, and contracts on the trading page, over one node that requires keys."""
 
-from __future__ import annotations
-
 import csv
 import re
 import time

@@ -1,7 +1,5 @@
 """The page at a node whose clock is wrong, or was."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.async_api import expect
 

@@ -1,7 +1,5 @@
 """What a finished command left, and the environment in which commands run."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

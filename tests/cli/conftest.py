@@ -1,7 +1,5 @@
 """Fixtures for the command line: `raftbook` as a process, and a cluster to talk to."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A node in memory behind its server, in a thread of its own, so that commands may run beside it in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from contextlib import contextmanager

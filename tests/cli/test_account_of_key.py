@@ -1,7 +1,5 @@
 """A key for exactly one account stands in for `--account`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

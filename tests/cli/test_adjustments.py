@@ -1,7 +1,5 @@
 """Corrections, dividends and questions at the command line."""
 
-from __future__ import annotations
-
 import csv
 import json
 

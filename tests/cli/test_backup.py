@@ -1,7 +1,5 @@
 """`raftbook backup` and `raftbook restore`: what they print, and that `raftbook log` reads their folders."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

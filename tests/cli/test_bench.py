@@ -1,7 +1,5 @@
 """`raftbook bench`: every figure is measured on the real thing, says how, and nothing is left behind."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

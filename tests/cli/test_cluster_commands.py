@@ -1,7 +1,5 @@
 """The commands that talk to nodes, against three real ones."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """What a shell offers while a command is typed, asked for as the scripts of `raftbook --install-completion` do."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """`--symbol` and `--valid-for`, and the fields of the same meaning in lines of commands."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

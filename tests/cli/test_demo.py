@@ -1,7 +1,5 @@
 """`raftbook demo` with real nodes. tests/extras/local_cluster shows that its check finds what is wrong."""
 
-from __future__ import annotations
-
 import errno
 import gzip
 import itertools

@@ -1,7 +1,5 @@
 """A dry run refuses what the real run refuses, and counts what the real run counts."""
 
-from __future__ import annotations
-
 import json
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

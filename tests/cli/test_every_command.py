@@ -1,7 +1,5 @@
 """What holds for every command there is: it takes --output, and what it prints as JSON is JSON."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """An order file needs only the shards of its own symbols."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.extras.files.bulk_submission import BulkSubmission, LostAnswers

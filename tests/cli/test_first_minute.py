@@ -1,7 +1,5 @@
 """What a newcomer types without reading the manual either works, or shows what to type."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

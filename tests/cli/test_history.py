@@ -1,7 +1,5 @@
 """`raftbook fills` and `raftbook history export`: what people do with their past."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """`raftbook init`: the files that it writes, and the commands that it prints."""
 
-from __future__ import annotations
-
 import errno
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Brackets, pairs and conditional orders on the command line, and in its files."""
 
-from __future__ import annotations
-
 import csv
 import json
 from functools import cache

@@ -1,7 +1,5 @@
 """`raftbook book --watch`: its frames, and what they show when the node dies."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """Without --url, commands find the survivors of the local cluster, and of no other."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Output does not fail if the locale lacks one of its characters."""
 
-from __future__ import annotations
-
 import io
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`raftbook log …`: what a user sees of a node's folder, whatever state it is in."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """Tables draw their own rows. They look as rich would draw them, at a fraction of its work."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """`raftbook match`: an answer to each line, whatever it holds."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

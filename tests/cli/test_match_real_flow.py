@@ -3,8 +3,6 @@
 The first rows of a day tell whether the command reads and writes them right; the engine is tested with all of them.
 """
 
-from __future__ import annotations
-
 import gzip
 import itertools
 import json

@@ -1,7 +1,5 @@
 """No command says that all is well while something needs an operator."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

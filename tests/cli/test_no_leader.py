@@ -1,7 +1,5 @@
 """`cluster status` says why a cluster has no leader, and promises no election that cannot be won."""
 
-from __future__ import annotations
-
 import pytest
 
 from cli.common.diagnosis import advice

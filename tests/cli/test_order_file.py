@@ -1,7 +1,5 @@
 """`raftbook submit --file`: which id an order without one gets, and that no order is entered twice by sending again."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import json

@@ -1,7 +1,5 @@
 """On a terminal, the commands that trade say in a few lines what happened."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -1,7 +1,5 @@
 """`match` reads tables with the habits of other matching engines. All samples are made up."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.errors import InvalidCommandError

@@ -1,7 +1,5 @@
 """Tables that number their own orders, in `match` and in `submit`."""
 
-from __future__ import annotations
-
 import json
 from io import BytesIO
 

@@ -1,7 +1,5 @@
 """A refusal says what helps, and options take the spellings that files and JSON take."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shlex

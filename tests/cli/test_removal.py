@@ -1,7 +1,5 @@
 """`raftbook cluster remove-node` says "removed" only when the node may be switched off."""
 
-from __future__ import annotations
-
 import asyncio
 
 import httpx2

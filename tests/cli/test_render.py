@@ -1,7 +1,5 @@
 """What people see, made from what programs read."""
 
-from __future__ import annotations
-
 import io
 import re
 from functools import partial

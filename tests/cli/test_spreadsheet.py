@@ -1,7 +1,5 @@
 """`-o csv`: what a spreadsheet shows is what the exchange said, and a list of orders can be submitted again."""
 
-from __future__ import annotations
-
 import csv
 import io
 

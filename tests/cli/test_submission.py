@@ -1,7 +1,5 @@
 """One order, and an answer that never comes."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """`raftbook top`: what is made of a node's answers, and the screen, driven by its keys against running nodes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

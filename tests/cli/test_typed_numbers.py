@@ -1,7 +1,5 @@
 """A number with two readings is decided by its file or by decimals, or refused with both, wherever it is typed."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

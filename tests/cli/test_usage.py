@@ -1,7 +1,5 @@
 """What holds for every command: help, wrong usage, exit codes, and that it is quick to answer."""
 
-from __future__ import annotations
-
 import re
 import signal
 import subprocess

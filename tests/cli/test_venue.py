@@ -1,7 +1,5 @@
 """Schedules and contracts on the command line."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """`raftbook watch`: a feed as lines, across the death of its node and to its end."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

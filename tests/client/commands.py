@@ -1,7 +1,5 @@
 """Orders as a client sends them."""
 
-from __future__ import annotations
-
 from tests.support.sample_orders import order
 
 

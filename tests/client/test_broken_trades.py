@@ -1,7 +1,5 @@
 """What clients see of a trade that is taken back."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 import pytest

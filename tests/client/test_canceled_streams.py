@@ -1,7 +1,5 @@
 """A call that opens or closes a WebSocket may be canceled in any iteration of the loop. It leaves nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

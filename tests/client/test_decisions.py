@@ -1,7 +1,5 @@
 """What the client decides without any network: which node, what may be sent again, what follows what."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

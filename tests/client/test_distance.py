@@ -1,7 +1,5 @@
 """The order of a client's commands, and large batches, with 150 ms between the nodes. The client uses a follower."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 

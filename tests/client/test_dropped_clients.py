@@ -1,7 +1,5 @@
 """A blocking client that was not closed ends when nothing needs it any more."""
 
-from __future__ import annotations
-
 import gc
 import threading
 import weakref

@@ -1,7 +1,5 @@
 """What ends a session or a feed, and what does not: over connections that are scripted, without a network."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Several nodes: what a client does when the one that it uses dies, leaves, lags or hangs."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

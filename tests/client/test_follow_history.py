@@ -1,7 +1,5 @@
 """`follow_history` yields each row of the history once, through outages, and never passes a gap in silence."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """The account whose orders `cancel_on_disconnect` cancels."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

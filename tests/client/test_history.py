@@ -1,7 +1,5 @@
 """The past through the Python client: pages, and lists that are tables."""
 
-from __future__ import annotations
-
 import json
 from datetime import date
 

@@ -1,7 +1,5 @@
 """Ctrl-C at the edge of a `with` block of the blocking client leaves nothing open."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client.blocking import Blocking, LoopThread

@@ -1,7 +1,5 @@
 """A client takes the link of a card as its key. A node does not."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client import RaftbookClient

@@ -1,7 +1,5 @@
 """Lists of orders: each gets its id once, so a copy is never entered."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """One client serves many accounts: a call for one of them costs the others nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from concurrent.futures import ThreadPoolExecutor

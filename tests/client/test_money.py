@@ -1,7 +1,5 @@
 """Balances and transfers through the client."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Mistakes with money are refused, or explained, in the words of what was typed."""
 
-from __future__ import annotations
-
 from datetime import date, timedelta
 from decimal import Decimal
 

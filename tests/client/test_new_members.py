@@ -1,7 +1,5 @@
 """A running client learns of new nodes without polling."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 

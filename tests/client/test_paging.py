@@ -1,7 +1,5 @@
 """A table is whole, or says that it is not."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Holds, lists of transfers and lookups through the clients and the command line."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import contextmanager

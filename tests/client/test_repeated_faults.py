@@ -1,7 +1,5 @@
 """A feed that has outlasted a fault handles the next one on the same connection as it would the first."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """After the machine has slept, a live book is stale until a node has confirmed it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The client without await, against a server in another thread; also where a loop runs already, as in a notebook."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -88,7 +86,7 @@ def test_the_blocking_client_has_every_public_method_of_the_async_client():
 
 
 def test_blocking_methods_expose_their_signatures_and_docstrings():
-    assert str(inspect.signature(SyncClient.submit)).endswith("-> 'Report'")
+    assert inspect.signature(SyncClient.submit).return_annotation is raftbook.client.Report
     assert str(inspect.signature(SyncClient.history)).endswith("-> 'Iterator[Table[Any]]'")
     assert str(inspect.signature(SyncClient.feed)).endswith("-> 'SyncFeed'")
     assert "inside `with`" in SyncClient.local_book.__doc__

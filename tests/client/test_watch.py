@@ -1,7 +1,5 @@
 """`watch` waits for changes, guards the account's orders, and marks each view that may lack something."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import subprocess

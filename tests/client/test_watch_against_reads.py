@@ -1,7 +1,5 @@
 """The views of `watch` equal the venue's own reads, after random commands and lost connections."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from decimal import Decimal

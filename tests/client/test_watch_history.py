@@ -1,7 +1,5 @@
 """Which fills `watch` takes from the history after a gap, for every position of its start, the gap and the pruning."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from itertools import combinations_with_replacement, pairwise, product

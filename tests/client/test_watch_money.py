@@ -1,7 +1,5 @@
 """With `money=True`, the views of `watch` have the venue's own balances and positions."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from itertools import islice
 

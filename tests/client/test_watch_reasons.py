@@ -1,7 +1,5 @@
 """One test for each reason why a view of `watch` is stale, or its guard is not renewed. Only that reason holds."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from contextlib import aclosing, contextmanager

@@ -1,7 +1,5 @@
 """The requests of `watch` name its account and the log index that it needs, and outlast a proxy's errors."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from unittest.mock import patch

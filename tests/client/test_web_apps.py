@@ -1,7 +1,5 @@
 """What a web app gives the client and needs from it: its own ids, its own queries, and pages."""
 
-from __future__ import annotations
-
 import inspect
 import threading
 from uuid import UUID

@@ -3,8 +3,6 @@
 Both lead to the same state, as two nodes of a cluster do that have applied the same entries.
 """
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -3,8 +3,6 @@
 python -m tests.deploy.image FOLDER       installs into FOLDER/opt/raftbook; reaches a package index
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

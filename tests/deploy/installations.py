@@ -1,7 +1,5 @@
 """What `make test-deploy` keeps between its runs: Debian, the packages for pip, and installations of raftbook."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

@@ -3,8 +3,6 @@
 A machine is a container of systemd-nspawn. Its disk is an overlay over read-only layers: Debian, and an installation.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

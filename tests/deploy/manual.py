@@ -1,7 +1,5 @@
 """The blocks of the manual that `make test-deploy` executes. `<!-- deploy: NAME -->` marks each."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Final

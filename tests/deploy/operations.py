@@ -4,8 +4,6 @@ Commands are those of the pages, with the ids, addresses and keys of this run. W
 "copy these files", is done here. So are the failures and the checks.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

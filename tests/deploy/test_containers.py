@@ -1,7 +1,5 @@
 """A node in a container: its supervisor, its variables and its warnings."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket

@@ -1,7 +1,5 @@
 """deploy/kubernetes-restart.sh, with a kubectl that replays the pods' states and a sleep that takes no time."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """What `make test-deploy` needs of the manual, and what git does with the secrets that the manual makes."""
 
-from __future__ import annotations
-
 import ast
 import subprocess
 

@@ -1,7 +1,5 @@
 """A page whose commands do not do what it says is found out."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.documented_commands import Step, reader, steps_of

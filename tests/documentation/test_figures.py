@@ -1,7 +1,5 @@
 """The figures of the manual and the README are those of the stored run, and `make figures` stores no other."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

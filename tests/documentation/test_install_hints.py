@@ -1,7 +1,5 @@
 """raftbook is not on PyPI. Installing it by name could fetch a stranger's package."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The command that ARCHITECTURE.md names for its ratios measures each of them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The manual lists the public modules, and they keep their names. Add new names to public_names.toml; remove none."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from importlib import import_module

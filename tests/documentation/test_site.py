@@ -1,7 +1,5 @@
 """The documentation's site: it is built strictly, needs nothing from anywhere, and leaves nothing out."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import re

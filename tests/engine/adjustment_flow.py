@@ -1,7 +1,5 @@
 """Questions, contracts, corrections, dividends and limits on positions. They go between other commands."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING, Final
 

@@ -14,8 +14,6 @@ The seed chooses the feature level of a life, unless `--level` names it. `upgrad
 A life that fails prints the command that repeats it. Exit code 1 if any did.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -4,9 +4,7 @@ A life has two instruments with limits of its own and one of four characters: or
 quantities so large that sums leave 64 bits, or an account that is remembered so little that most repeats are forgotten.
 """
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import (
     AddInstrument,
@@ -69,8 +67,6 @@ BAD_INSTRUMENTS: Final = (
     AddInstrument("NEW", 2, 0, Number(1, 2), Number(1, 0), market_protection=Number(-1, 0)),
     AddInstrument("NEW", 2, 0, Number(1, 2), Number(1, 0), max_open_orders=-1),
 )
-
-_T = TypeVar("_T")
 
 
 class DenseFlow:
@@ -328,9 +324,9 @@ class DenseFlow:
 
     # Draws.
 
-    def _one_of(self, weights: Mapping[_T, int]) -> _T:
+    def _one_of[T](self, weights: Mapping[T, int]) -> T:
         [choice] = self.numbers.choices(tuple(weights), tuple(weights.values()))
         return choice
 
-    def _perhaps(self, value: _T, probability: float) -> _T | None:
+    def _perhaps[T](self, value: T, probability: float) -> T | None:
         return value if self.numbers.random() < probability else None

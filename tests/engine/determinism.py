@@ -10,8 +10,6 @@ The second form makes a virtual environment with the locked dependencies for eac
 again. Exit code 1 if any two differ, or if they differ from what is kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import lzma
 import shutil

@@ -1,7 +1,5 @@
 """Draws the logs of the newest feature level. `pytest --rewrite` keeps them in golden/ until that level is released."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import TYPE_CHECKING
 

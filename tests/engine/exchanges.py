@@ -1,7 +1,5 @@
 """Exchanges that several tests start from, and the orders that made them."""
 
-from __future__ import annotations
-
 from msgspec.structs import astuple, replace
 
 from raftbook.engine import (

@@ -4,8 +4,6 @@ Their orders are filled in part, replaced, expire, and meet own orders. Meanwhil
 free. The assets have so few decimals that fees are rounded in nearly every trade.
 """
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """API keys created and revoked so densely that they run out: few ids, few public keys, hardly more keys than may be."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import Command, CreateKey, RevokeKey, Role

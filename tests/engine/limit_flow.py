@@ -3,8 +3,6 @@
 They go between the commands of another flow, and take their prices and quantities from the orders that it has placed.
 """
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING, Final
 

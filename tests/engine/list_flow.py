@@ -4,8 +4,6 @@ Ordinary prices wander, so that stops have something to trail. Other lives come 
 end of the range, or with money for large quantities.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import (

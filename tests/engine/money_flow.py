@@ -1,7 +1,5 @@
 """Money for a life of dense commands: so little of it that orders are refused, few references, fees of all kinds."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import (

@@ -1,7 +1,5 @@
 """Commands about the nodes of the cluster and the feature level, with so few ids and addresses that many meet."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import AddNode, Command, PromoteNode, RaiseLevel, RemoveNode

@@ -3,8 +3,6 @@
 The types and the places are drawn evenly, the phase changes often, and half of the prices cross the middle.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count, product
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Events, orders and books as lines of a script; scripting.py says how to read them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from raftbook.engine import (

@@ -3,8 +3,6 @@
 Whatever a line says that no command could carry is a ValueError, so that a slip of the pen cannot pass for a question.
 """
 
-from __future__ import annotations
-
 import shlex
 from typing import TYPE_CHECKING
 

@@ -9,8 +9,6 @@ session 1 end|reset|forget [refuses_loss] [not_after=60]
 outbox 1                                 shows the reports that are kept, with their outgoing numbers
 """
 
-from __future__ import annotations
-
 import re
 
 from raftbook.engine import Exchange, Malformed, OrderType, Side, TimeInForce

@@ -73,8 +73,6 @@ A line of the answer opens with the event's symbol and sequence, `-` where it ha
 command that traded stands the order as it ended, and with it every stop and exit that started on the way.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 
 from raftbook.engine import (

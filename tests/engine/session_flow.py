@@ -1,7 +1,5 @@
 """Sessions around the commands of another flow: nodes that log on, mark, fail and come too late."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import CancelOrder, Malformed, NewOrder, OrderType, ReplaceOrder, Side, TimeInForce

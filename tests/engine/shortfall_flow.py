@@ -4,8 +4,6 @@ Each adjustment is tried at the edge of its funds: first with nothing free, then
 then with just enough. The engine's refusal names the amounts. If one is too high or too low, the oracle disagrees.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from decimal import Decimal

@@ -3,8 +3,6 @@
 Once they write a tape, a mirror follows it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from hashlib import blake2b
 from itertools import count, zip_longest

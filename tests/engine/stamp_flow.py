@@ -1,7 +1,5 @@
 """Stamps for the commands of a flow, with copies that come early, late or twice, and with refusals of interfaces."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

@@ -1,7 +1,5 @@
 """The limits of accounts, beyond what tests/engine/scripts/account_limits_*.txt show."""
 
-from __future__ import annotations
-
 import copy
 from random import Random
 

@@ -4,8 +4,6 @@ No clock: what is counted is the lines of Python that the engine and its sorted 
 every run and every machine. The attacks are those of `raftbook bench engine --adversarial`, which shows their times.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from functools import partial

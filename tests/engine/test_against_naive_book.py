@@ -4,8 +4,6 @@ Two sources of commands: Hypothesis draws them rule by rule and shrinks what it 
 from seeds, which `python -m tests.engine.against_naive_book` goes on with as long as one likes.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from functools import partial

@@ -1,7 +1,5 @@
 """An ended instrument leaves the live books at once, and is archived later. No answer changes (rule 69)."""
 
-from __future__ import annotations
-
 import gc
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The price of an auction clears the market: in worked examples, and in random books."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

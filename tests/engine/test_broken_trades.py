@@ -1,7 +1,5 @@
 """The last price and the stops after corrections. scripts/broken_trades.txt shows the rules one by one."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """How long orders are known after they have ended, and what that costs. The oracle answers every command as well."""
 
-from __future__ import annotations
-
 import tracemalloc
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context

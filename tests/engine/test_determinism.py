@@ -1,7 +1,5 @@
 """One log, one outcome: whatever runs it, however often it is restored on the way, and in which batches it came."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

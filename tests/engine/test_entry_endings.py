@@ -1,7 +1,5 @@
 """What becomes of the exits when a partly filled entry order ends, for each reason that can end it (rules 31, 73)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.vocabulary.types import LIVE_STATUSES, NEWEST_LEVEL, EventKind, Reason

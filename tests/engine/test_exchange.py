@@ -1,7 +1,5 @@
 """What scripts cannot show of the exchange: the log's side of it, what it remembers, and reads."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 from concurrent.futures import ThreadPoolExecutor

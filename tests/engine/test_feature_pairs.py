@@ -4,8 +4,6 @@
 Every fourth seed needs `--tight`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

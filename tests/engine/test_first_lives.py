@@ -1,7 +1,5 @@
 """The first lives of dense commands, a test for each: soon done, so `make mutants` can afford them for every mutant."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.engine.against_naive_book import COMMANDS_PER_LIFE, live, live_through_phases, live_with_shortfalls

@@ -1,7 +1,5 @@
 """The engine's results do not depend on Python's hash seed."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What always holds of an exchange: `check` knows each of its invariants, and each is seen to break."""
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import partial

@@ -1,7 +1,5 @@
 """Payments, lists and holds beside the oracle, with a table of 50 references and a history that lags."""
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

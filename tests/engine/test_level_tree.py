@@ -1,7 +1,5 @@
 """The tree of a side keeps its levels sorted and summed, while it grows by several floors and is emptied."""
 
-from __future__ import annotations
-
 from itertools import accumulate
 from random import Random
 

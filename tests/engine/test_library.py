@@ -1,7 +1,5 @@
 """The engine in somebody's own program: the examples of its page, copies, subclasses, and values of other types."""
 
-from __future__ import annotations
-
 import copy
 import doctest
 import pickle

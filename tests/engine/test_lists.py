@@ -3,8 +3,6 @@
 The scripts have their rules.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 from random import Random

@@ -3,8 +3,6 @@
 Whatever both misread in the same way, no comparison of the two would show.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine import (

@@ -1,7 +1,5 @@
 """Where order flow comes from: the generator's shape and repeatability, the reader's reading and its complaints."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import islice
 

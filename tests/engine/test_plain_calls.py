@@ -1,7 +1,5 @@
 """Plain calls, such as `Exchange.limit`: they do what `apply` does, and say what is wrong with an argument."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 

@@ -1,7 +1,5 @@
 """Reads by every combination of conditions, held against the list of all orders."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 import pytest

@@ -1,7 +1,5 @@
 """The order flow of AMZN on Nasdaq, 2012-06-21, through the exchange: the book of every line must be Nasdaq's."""
 
-from __future__ import annotations
-
 import gzip
 from collections import defaultdict
 from itertools import islice

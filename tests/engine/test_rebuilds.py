@@ -1,7 +1,5 @@
 """The engine rebuilds or compacts its structures only after much churn. These random flows have it."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from functools import partial

@@ -1,7 +1,5 @@
 """A refused list of transfers leaves the whole state as it was, whatever refuses it (rules 83 and 86)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.vocabulary.types import NEWEST_LEVEL, Reason

@@ -1,7 +1,5 @@
 """The engine reads commands where they stand in the log. It takes exactly those that the general decoder takes."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -3,8 +3,6 @@
 A round trip cannot find a field that both the writer and the reader of snapshots omit. Later events show it.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Sized
 

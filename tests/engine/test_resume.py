@@ -1,7 +1,5 @@
 """The status to which a halted instrument returns."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine import Exchange

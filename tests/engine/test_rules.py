@@ -1,7 +1,5 @@
 """Rules that hold for every command alike, and for entries as wholes, held one by one."""
 
-from __future__ import annotations
-
 from typing import get_args
 
 import pytest

@@ -1,7 +1,5 @@
 """Every script of tests/engine/scripts answers as written; `pytest --rewrite` writes new answers."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the scripts of sessions cannot show: bytes, limits, snapshots, and what others read."""
 
-from __future__ import annotations
-
 from random import Random
 
 import cbor2

@@ -1,7 +1,5 @@
 """Snapshots: what they hold, and that whatever is none is refused."""
 
-from __future__ import annotations
-
 import copy
 import json
 

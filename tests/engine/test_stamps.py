@@ -1,7 +1,5 @@
 """Rule 70: a stamped command runs once, and in the order of its sender."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """What level 9 promises a trader, checked from the events alone: a stop covers what its entry order has bought."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from decimal import Decimal
 from math import ceil

@@ -4,8 +4,6 @@ The texts are read from the source, because no log reaches them all. Every strin
 where it cannot reach an event. A line has the level at which a text was listed, the number of its uses, and the text.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 from collections import Counter

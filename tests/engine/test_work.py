@@ -4,8 +4,6 @@ The limits are low here, so that a book of a thousand orders is large. At level 
 on, they bound what an account can pile up, and how much it can search.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

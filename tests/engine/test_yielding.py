@@ -1,7 +1,5 @@
 """A thread that loads a large state yields to other threads, also where the engine is machine code."""
 
-from __future__ import annotations
-
 import sys
 from itertools import islice
 from types import FunctionType

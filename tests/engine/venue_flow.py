@@ -3,8 +3,6 @@
 A life begins shortly before the clocks of its zone change. Time often jumps: to a step, just beside it, or over days.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine import (

@@ -3,8 +3,6 @@
 The past must end with the signal on which SampleStrategy buys, in whichever minute of a candle a sandbox starts.
 """
 
-from __future__ import annotations
-
 from itertools import count, islice
 from random import Random
 

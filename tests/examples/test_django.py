@@ -1,7 +1,5 @@
 """The Django view of docs/back-end.md runs under real gunicorn, and its client in a real Celery worker."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """The examples run as a user runs them. Clients of Binance get a network of their own, where port 8101 is free."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

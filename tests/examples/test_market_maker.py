@@ -1,7 +1,5 @@
 """The example's own loop quotes at an exchange in memory, while other traders act between its views."""
 
-from __future__ import annotations
-
 import asyncio
 import doctest
 import runpy

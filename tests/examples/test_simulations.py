@@ -1,7 +1,5 @@
 """The examples for the exchange in memory, and a copy of one in another process."""
 
-from __future__ import annotations
-
 import copy
 import multiprocessing
 import re

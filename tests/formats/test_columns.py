@@ -1,7 +1,5 @@
 """Columns by their words, their values and --column. The layouts are real, and the values are made up."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What schemathesis cannot know of a node from its OpenAPI document."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -4,8 +4,6 @@ Random bytes rarely get past the first check, so these tests edit valid input, a
 entries, the engine's snapshots and the messages of peers have such tests beside their other tests.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

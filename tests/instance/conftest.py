@@ -1,7 +1,5 @@
 """A venue of three real nodes with keys, and instances of it, all on the virtual loop."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, closing
 from dataclasses import dataclass

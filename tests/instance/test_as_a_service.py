@@ -1,7 +1,5 @@
 """An instance starts before its network does, and outlives the cleaning of temporary files."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

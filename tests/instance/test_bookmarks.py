@@ -1,7 +1,5 @@
 """A start reads only the end of the record, and finds the same as by reading all of it."""
 
-from __future__ import annotations
-
 import os
 from contextlib import closing
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """An instance checks a burst of trades, or says that it could not."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Trouble does not raise the load that an instance puts on the nodes, and the instance is still back soon after it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter

@@ -1,7 +1,5 @@
 """Checkpoints come with the tape. The instance trusts them no more than those that it asks for."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from unittest.mock import Mock

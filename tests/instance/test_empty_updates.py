@@ -1,7 +1,5 @@
 """A node merges the tape's updates without entries for a crowd, but holds back none that an instance waits for."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A trader with a key goes on when a node fails, in every way of sending, directly or through an instance."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """An instance reads the tape at a feed address, and falls back to its other addresses."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

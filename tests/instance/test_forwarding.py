@@ -1,7 +1,5 @@
 """An instance says when it cannot forward, and its books show the orders that it has forwarded."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

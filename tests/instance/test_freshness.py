@@ -1,7 +1,5 @@
 """Neither a lying node nor this machine's clock makes an old checkpoint look current."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """An instance keeps a bounded number of events for its subscribers, however the venue packs them into entries."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

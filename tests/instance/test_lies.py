@@ -1,7 +1,5 @@
 """What one node says never accuses the venue. What a majority signs does."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from base64 import b64decode, b64encode

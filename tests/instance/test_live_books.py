@@ -1,7 +1,5 @@
 """A live book at an instance says when it is stale, and outlasts the faults of the venue."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

@@ -1,7 +1,5 @@
 """An instance scans its books rarely, and still frees those that it has replaced."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """If the venue's answer is lost, the instance's 504 names the orders in doubt."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """An instance checks each own fill, or reports it as unchecked, also when it moves to another node."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A proxy's 429 holds up an instance's reads, but none of its commands."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A majority of the voters signs a fill or a balance, and anybody checks that offline."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

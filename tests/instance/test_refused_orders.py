@@ -1,7 +1,5 @@
 """An instance passes on that the venue refuses new orders, and its cancels still run."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

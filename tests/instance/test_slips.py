@@ -1,7 +1,5 @@
 """A node, an instance and an exchange in memory refuse the same slips, over HTTP and in sessions."""
 
-from __future__ import annotations
-
 import pytest
 
 import raftbook

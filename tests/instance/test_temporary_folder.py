@@ -1,7 +1,5 @@
 """An instance without a data folder needs a temporary one."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.errors import ConfigError

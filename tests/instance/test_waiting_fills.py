@@ -1,7 +1,5 @@
 """The auditor and the tape reader keep working while a fault lasts, and while several things wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

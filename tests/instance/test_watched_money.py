@@ -1,7 +1,5 @@
 """Through an instance with a key, the money of `watch` equals the venue's reads."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

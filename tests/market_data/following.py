@@ -1,7 +1,5 @@
 """A subscriber that follows the feed of an exchange, and is compared with the exchange's book after every entry."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from itertools import groupby
 

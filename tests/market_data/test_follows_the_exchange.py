@@ -1,7 +1,5 @@
 """A book that is kept from the feed is the engine's after every entry, wherever the feed begins."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import islice
 from pathlib import Path

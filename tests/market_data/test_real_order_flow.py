@@ -1,7 +1,5 @@
 """The order flow of AMZN on Nasdaq, 2012-06-21, followed for its first hours: the same book at every command."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """What each event does to the book, rule by rule; every line is also held against the engine's own book."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine import Side, TradingStatus

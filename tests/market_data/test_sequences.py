@@ -1,7 +1,5 @@
 """No book is kept over a gap: whoever missed something is told to start again."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine import Side

@@ -1,7 +1,5 @@
 """The chain of voter lists leads forward and back, and gives removed voters no say in what came later."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Signed notes are those of C2SP."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import pytest

@@ -1,7 +1,5 @@
 """The list of voters: its text, its majority, and when a newer list replaces it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An earlier ticker is reused only while it is still right."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.queries.markets import ticker_of

@@ -1,7 +1,5 @@
 """What an account is worth."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.queries.worth import Medians, Prices, median_price

@@ -1,7 +1,5 @@
 """The folder of certificates, the command that keeps it, and what a node says to files that are unfit."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What a cluster's certificates say, and which of them OpenSSL lets in where: handshakes between two ends in memory."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING

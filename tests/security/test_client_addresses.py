@@ -1,7 +1,5 @@
 """Whose address a request comes from, and which addresses are counted as one client."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.security.client_addresses import TrustedProxies, source_of

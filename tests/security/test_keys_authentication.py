@@ -1,7 +1,5 @@
 """Which requests are remembered, and for how long; whose key is good now."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Token buckets: a second's worth at once, then the rate; a batch waits for what it cost; a bounded table."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """API keys as text, and signatures: one form each, and nothing altered passes."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import pytest

@@ -1,7 +1,5 @@
 """What logs and messages show of a URL."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

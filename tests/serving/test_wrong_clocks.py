@@ -1,7 +1,5 @@
 """Each interface serves a client whose clock is right, though the clock of one node is wrong."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime
 from types import SimpleNamespace

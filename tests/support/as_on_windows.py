@@ -4,8 +4,6 @@ The list comes from mypy's stubs of the standard library, which say for each nam
 libraries still know that they run on Linux. So the modules that then ask for such names get copies that have them.
 """
 
-from __future__ import annotations
-
 import ast
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Certificates of a cluster for tests, made in a moment; some of them as nobody should have them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 

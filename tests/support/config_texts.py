@@ -1,7 +1,5 @@
 """A small configuration as text, and what reading one leads to."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

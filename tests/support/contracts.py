@@ -1,7 +1,5 @@
 """Two contracts and a schedule, as the commands that make them."""
 
-from __future__ import annotations
-
 _CONTRACT = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0, "quote_asset": "USD"}
 TITLE = "Will it [bold]rain[/] on 1 May?"
 

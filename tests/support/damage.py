@@ -1,7 +1,5 @@
 """Small random changes to CBOR."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """Compares a copy in a database with the exports of its cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import sqlite3

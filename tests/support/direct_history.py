@@ -1,7 +1,5 @@
 """The history in memory, as a node of a test has it: in a file that tests can read, and with snapshots."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import tempfile

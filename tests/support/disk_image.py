@@ -3,8 +3,6 @@
 It does not model torn sectors, or a drive that lies about a flush.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

@@ -11,8 +11,6 @@ Only ports are changed, so that pages can be tested beside each other: 8101 beco
 also in the configurations that are shipped. `raftbook` and `python` are those of this checkout and of this interpreter.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """How much a random test tries. `make soak` sets RAFTBOOK_TEST_LONG."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

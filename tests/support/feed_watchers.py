@@ -1,7 +1,5 @@
 """Subscribers in their simplest form: they keep what the messages of a channel say, and insist that none is missing."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

@@ -1,7 +1,5 @@
 """FIX messages as text with `|` between the fields. It shares no code with the interface."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """The FIX acceptor before a MemoryNode, and a client that is written by hand."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

@@ -1,7 +1,5 @@
 """What a dishonest operator can sign with the files of all nodes."""
 
-from __future__ import annotations
-
 from base64 import b64decode
 from functools import reduce
 

@@ -1,7 +1,5 @@
 """The messages in a server's WebSocket frames (RFC 6455, section 5.2), read without a WebSocket library."""
 
-from __future__ import annotations
-
 import json
 from typing import TYPE_CHECKING, Any
 

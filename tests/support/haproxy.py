@@ -1,7 +1,5 @@
 """HAProxy before three nodes, with the configuration that we ship."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Makes small reads go the way of very large ones."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 

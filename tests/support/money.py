@@ -1,7 +1,5 @@
 """A market whose orders are backed by money, as the commands that make it."""
 
-from __future__ import annotations
-
 from raftbook.engine import CorrectTrade, with_trade
 from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.event_bytes import decode_trade

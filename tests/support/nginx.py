@@ -1,7 +1,5 @@
 """nginx before a node, set up as the documentation says."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Numbers as people write them. Orders, rosters, candles and the page are all held to these cases."""
 
-from __future__ import annotations
-
 # What is written for an amount in EUR, and what it means.
 READ = {
     "12.50": "12.5",

@@ -1,7 +1,5 @@
 """A venue in which pairs, contracts and questions have traded and ended."""
 
-from __future__ import annotations
-
 from raftbook.formats.json import command_from_json, dumps
 from raftbook.vocabulary.commands import Tick
 from raftbook.vocabulary.types import DAY_NS

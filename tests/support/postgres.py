@@ -1,7 +1,5 @@
 """A real PostgreSQL in a temporary folder, on loopback, which wants a password. It can have a real PgBouncer."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

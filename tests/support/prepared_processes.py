@@ -5,8 +5,6 @@ then is what `python -m cli` runs, in a process, a session and an environment of
 well is seen where a test takes the word of a user: the demonstration and the documentation.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import multiprocessing

@@ -1,7 +1,5 @@
 """The maker of examples/market_maker.py under faults: its loop, its customer, and the checks against the log."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """A node's own HTTP server on a free loopback port, and clients that write to it whatever they like, byte by byte."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

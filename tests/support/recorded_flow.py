@@ -1,7 +1,5 @@
 """The recorded order flow of the tests: the product's reader, and beside each command what the recording expects."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import tempfile

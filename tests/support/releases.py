@@ -1,7 +1,5 @@
 """The releases of raftbook, as the manual's table lists them. The changelog gives a date to those that are released."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Orders in the JSON form, for tests that care about one of their fields."""
 
-from __future__ import annotations
-
 from raftbook.vocabulary.commands import TAIL
 from raftbook.vocabulary.fields import Amount, Flag, Whole, Word
 from raftbook.vocabulary.types import Number

@@ -1,7 +1,5 @@
 """One command of each kind that sessions have. In this order, an exchange accepts all of them."""
 
-from __future__ import annotations
-
 from raftbook.cluster.offline.views import logged_to_json
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import (

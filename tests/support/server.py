@@ -1,7 +1,5 @@
 """The server of a node in the loop of the test: on a free loopback port, or in memory if the loop is virtual."""
 
-from __future__ import annotations
-
 import socket
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING

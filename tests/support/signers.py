@@ -1,7 +1,5 @@
 """Voters with fixed keys, for tests that need signed notes without a cluster."""
 
-from __future__ import annotations
-
 from functools import reduce
 from hashlib import sha256
 

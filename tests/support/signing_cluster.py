@@ -1,7 +1,5 @@
 """Nodes in memory that require keys and have entered their signing keys, each behind its own server."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import TYPE_CHECKING
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Makes a server silent for the WebSockets that a client has open to it."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 

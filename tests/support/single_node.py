@@ -1,7 +1,5 @@
 """A whole node in the test's loop, with real files, threads and a history process. Else use a MemoryNode."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A link with little bandwidth, for tests in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack, asynccontextmanager, suppress
 from urllib.parse import urlsplit

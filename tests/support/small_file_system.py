@@ -1,7 +1,5 @@
 """A file system of a few MiB, which a test can fill without harm to anybody. It needs root."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """SQLite's command line, in a build that can run `.recover`. `.ci/install-test-tools` installs one."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

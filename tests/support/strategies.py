@@ -1,7 +1,5 @@
 """Hypothesis strategies for the engine's values: every command that is valid by its shape, sensible or not."""
 
-from __future__ import annotations
-
 from base64 import urlsafe_b64encode
 
 from hypothesis import strategies as st

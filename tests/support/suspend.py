@@ -1,7 +1,5 @@
 """Lets the machine sleep, as a laptop does with its lid closed."""
 
-from __future__ import annotations
-
 from raftbook.client.transport import silence
 
 

@@ -6,8 +6,6 @@ can be read as soon as they are written. The real protocols of the server, httpx
 back pressure. Threads and processes do not follow this time, so a test that has any needs the marker `real_loop`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

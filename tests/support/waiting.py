@@ -4,8 +4,6 @@ At the deadline they fail, and say what they waited for and what they saw last. 
 the condition's source line. An error of a kind in `ignoring` means "not yet"; any other error ends the wait.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import linecache

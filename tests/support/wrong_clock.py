@@ -1,7 +1,5 @@
 """Real nodes that require keys. A test sets the wall clock of n1 while they run."""
 
-from __future__ import annotations
-
 import os
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING

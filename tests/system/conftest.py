@@ -1,7 +1,5 @@
 """Real processes and real sockets: a cluster in a folder of its own, on ports of its own, ended whatever happens."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TYPE_CHECKING
 

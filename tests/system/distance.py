@@ -4,8 +4,6 @@ A proxy delays each connection between two nodes. The client is next to the node
 settings from variables such as RAFTBOOK_RAFT_ELECTION_TIMEOUT_MIN_S, if these are set.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

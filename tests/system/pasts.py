@@ -1,7 +1,5 @@
 """What the nodes of a cluster tell of the past."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from raftbook.client import RaftbookClient

@@ -1,7 +1,5 @@
 """Order flow for the traders of system tests."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import time

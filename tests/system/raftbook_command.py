@@ -1,7 +1,5 @@
 """The command line as a user runs it: as a process of its own."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import TYPE_CHECKING

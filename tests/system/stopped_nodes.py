@@ -5,8 +5,6 @@ digests alone. Then another one must be a witness that has kept everything, for
 raftbook/extras/local_cluster/log_check.py.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 

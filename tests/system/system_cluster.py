@@ -1,7 +1,5 @@
 """A cluster of real node processes whose links can be cut, and whose nodes may keep more or less of their log."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from typing import TYPE_CHECKING, Final

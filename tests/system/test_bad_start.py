@@ -1,7 +1,5 @@
 """Starts that must fail: exit code 1, one sentence that says what is wrong and what to do, nothing changed on disk."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

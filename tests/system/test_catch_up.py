@@ -1,7 +1,5 @@
 """Nodes that come back with too little, or with nothing, and get the rest from their peers."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.config.cluster import LimitsConfig

@@ -1,7 +1,5 @@
 """A cluster of real processes in which one machine's wall clock is an hour ahead."""
 
-from __future__ import annotations
-
 import json
 import time
 from typing import Final

@@ -1,7 +1,5 @@
 """`make distance` works, and its links are as slow as it says."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.system.distance import Network, measure

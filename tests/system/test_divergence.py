@@ -1,7 +1,5 @@
 """A real node whose state is not that of its peers: it halts, keeps the evidence, and comes back when it is rebuilt."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The commands of the documentation run as they stand on their pages, against real nodes."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import shutil

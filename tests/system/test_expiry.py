@@ -1,7 +1,5 @@
 """A real node that is idle wakes up for an expiry. tests/extras/simulator/test_expiry.py has the clusters."""
 
-from __future__ import annotations
-
 import itertools
 import time
 

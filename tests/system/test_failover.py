@@ -1,7 +1,5 @@
 """Nodes that are killed, paused or restarted while clients trade."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

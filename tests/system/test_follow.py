@@ -1,7 +1,5 @@
 """`raftbook history follow` copies each row into a real PostgreSQL exactly once, whatever is killed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -3,8 +3,6 @@
 How long each step may take is tested in virtual time, in tests/cluster/member/test_lone_writes.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import tempfile

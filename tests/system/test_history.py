@@ -1,7 +1,5 @@
 """All nodes tell the same past, whatever has happened to them and to their files."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

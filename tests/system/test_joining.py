@@ -1,7 +1,5 @@
 """`raftbook node join`: one command makes another machine a node of a running cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """`raftbook node new-admin-key` with real nodes, and the refusal for an operator who turns keys off instead."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """`raftbook log` and `raftbook node rebuild` on the folders of real nodes, while their cluster trades."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The needs of macOS, as far as Linux can show them."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Root gives a node's folder to its user, and no other folder."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

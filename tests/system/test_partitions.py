@@ -1,7 +1,5 @@
 """Links that are cut while clients trade."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """The first 10,000 commands of a real day through three real nodes, whose leader is killed half-way."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import itertools

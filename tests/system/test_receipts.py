@@ -1,7 +1,5 @@
 """Receipts of real nodes, through the command line, and checked by code that is not ours."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

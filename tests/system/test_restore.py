@@ -1,7 +1,5 @@
 """`raftbook restore` and `raftbook node recover`, with real nodes: what they bring back, and whom they keep out."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import json

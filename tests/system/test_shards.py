@@ -1,7 +1,5 @@
 """Two shards of real processes behind a gateway: what one of them goes through is no affair of the other's."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 One cluster for all: whatever one attack would leave behind, the next test meets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

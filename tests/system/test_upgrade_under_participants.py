@@ -1,7 +1,5 @@
 """The nodes of the last release are upgraded under old and new clients and instances, which nobody restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

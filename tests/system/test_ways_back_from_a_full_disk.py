@@ -1,7 +1,5 @@
 """An operator follows docs/operating/disk-full.md and the alerts, on disks that have no byte left."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

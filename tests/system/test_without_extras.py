@@ -1,7 +1,5 @@
 """A venue runs from a copy of the source that lacks both folders `extras`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

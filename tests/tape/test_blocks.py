@@ -1,7 +1,5 @@
 """Blocks and their tree, against the definitions of RFC 6962."""
 
-from __future__ import annotations
-
 from hashlib import sha256
 
 import pytest

@@ -1,7 +1,5 @@
 """A mirror checks what it can know of a broken trade, and believes the rest."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import Raw
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """A mirror needs no book that has ended, and still checks what it can know of them."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from msgspec.structs import replace

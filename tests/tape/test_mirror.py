@@ -1,7 +1,5 @@
 """What the tape tells, and what a mirror makes of it. The lives of tests/engine check both too."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
 

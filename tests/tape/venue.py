@@ -1,7 +1,5 @@
 """A state machine with a tape, which takes the lines of the engine's scripts."""
 
-from __future__ import annotations
-
 from raftbook.engine import Command, Entry, Run
 from raftbook.state_machine import StateMachine
 from raftbook.tape.mirror import Mirror

@@ -1,7 +1,5 @@
 """The cursor reads what msgspec reads, and code outside the vocabulary and the engine has no other way to the bytes."""
 
-from __future__ import annotations
-
 import ast
 
 import pytest

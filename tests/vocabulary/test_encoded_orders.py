@@ -1,7 +1,5 @@
 """An order stays encoded only if the general decoder takes it too, for the same account."""
 
-from __future__ import annotations
-
 from itertools import islice
 from random import Random
 

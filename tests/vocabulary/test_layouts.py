@@ -1,7 +1,5 @@
 """A record, an event or a row gets new fields in one way, and its released fields stay as they are."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, NamedTuple
 

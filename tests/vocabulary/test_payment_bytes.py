@@ -1,7 +1,5 @@
 """The shortcut for payments reads exactly what the general decoder reads."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -15,9 +13,10 @@ payments = of_money.filter(lambda command: isinstance(command, OF_MONEY))
 
 
 @given(payments)
-def test_it_reads_each_payment_that_has_found_nothing(command):
+def test_it_reads_each_payment_of_level_9_that_has_found_nothing(command):
     usual = command._replace(**dict.fromkeys({"found_terms", "hold"} & {*command._fields}))
-    assert repr(read_payment(encode_command(usual), COMMAND_VERSION)) == repr(usual)
+    is_of_level_9 = all(leg.is_plain for leg in getattr(usual, "legs", ()))
+    assert repr(read_payment(encode_command(usual), COMMAND_VERSION)) == repr(usual if is_of_level_9 else None)
 
 
 @given(payments, st.data())

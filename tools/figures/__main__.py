@@ -8,8 +8,6 @@
 A run keeps its results in build/figures as they come. If a part fails, --resume measures only what is missing.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """What `make figures` measures, and what a run needs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import shutil

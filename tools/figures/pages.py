@@ -6,17 +6,15 @@ A page says where a table stands. What is between these two lines is replaced:
     <!-- make figures: end -->
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from raftbook.extras.bench import instances, participants
 from raftbook.extras.bench.kit.measurement import three_digits
 
-Results: TypeAlias = dict[str, Any]
-Place: TypeAlias = tuple[str, str]
+type Results = dict[str, Any]
+type Place = tuple[str, str]
 """A part of a run, and one of its measurements."""
 
 RESULTS: Final = "docs/operating/figures.json"

@@ -3,8 +3,6 @@
 The types of documents and routes come from the OpenAPI document, and those of elements from the HTML files.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from html.parser import HTMLParser

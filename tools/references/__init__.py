@@ -6,8 +6,6 @@ A page says where a part stands. What is between these two lines is replaced:
     <!-- tools/generate.py: end -->
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Final

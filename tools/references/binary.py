@@ -1,7 +1,5 @@
 """The tables of binary order entry: the fields of commands and events in their order, and the numbers of words."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The command reference, from the Typer application itself."""
 
-from __future__ import annotations
-
 import enum
 import inspect
 import re

@@ -4,8 +4,6 @@ Each field has its type, default and limits. Its description is the docstring be
 A comment applies to all fields up to the next empty line.
 """
 
-from __future__ import annotations
-
 import ast
 import datetime as dt
 import inspect

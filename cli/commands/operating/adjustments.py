@@ -1,7 +1,5 @@
 """`raftbook correct …`, `raftbook dividend` and `raftbook question …`."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -19,6 +17,7 @@ from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import OutputFormat, print_result
 from cli.display.tables import FittingTable, Json
 from raftbook.errors import without_advice
+from raftbook.formats.json import KeptConditions, command_from_fields
 from raftbook.vocabulary.commands import (
     AddQuestion,
     Command,
@@ -126,8 +125,6 @@ def _carry_out(
     """
     _check_reason(fields)
     if dry_run or will_ask(yes):
-        from raftbook.formats.json import KeptConditions, command_from_fields
-
         fields = with_plain_numbers(fields, access)
         # Validate locally first: unlike the node's errors, local ones name the command-line options.
         command_from_fields(op_of(kind), fields, admit=KeptConditions())

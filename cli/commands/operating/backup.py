@@ -1,13 +1,13 @@
 """`raftbook backup` and `raftbook restore`: a checked copy of a node's folder, and a node's folder made from it."""
 
-from __future__ import annotations
-
 import os
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
+import msgspec
 import typer
+from msgspec.structs import replace
 
 from cli.commands.operating.consequences import OF_NEW_CLUSTER_ID
 from cli.commands.operating.node import ConfigFile, DataDir, OptionalNodeId, only_node
@@ -17,12 +17,17 @@ from cli.display.output import print_result, spinner
 from cli.display.tables import facts, utc_time
 from raftbook.basics.durable_files import write_whole
 from raftbook.errors import DataFolderError, StorageError
-
-if TYPE_CHECKING:
-    from raftbook.cluster.config.cluster import Config
-    from raftbook.cluster.maintenance.restore import Backup, Restored
-    from raftbook.cluster.offline.backup import Checked
-    from raftbook.cluster.offline.stored_node import StoredNode
+from raftbook.vocabulary.types import Role
+lazy from raftbook.basics.garbage_collector import tune_garbage_collector
+lazy from raftbook.basics.listening import free_ports
+lazy from raftbook.cluster.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
+lazy from raftbook.cluster.config.cluster_file import FOUNDING, dumps, load_config, parse_config
+lazy from raftbook.cluster.maintenance.inquiries import Progress, ask_for_progress
+lazy from raftbook.cluster.maintenance.ownership import keeping_owner
+lazy from raftbook.cluster.maintenance.restore import Backup, Restored, restore_for_practice, restore_same_cluster
+lazy from raftbook.cluster.offline.backup import Checked, create_backup
+lazy from raftbook.cluster.offline.stored_node import StoredNode
+lazy from raftbook.serving.process.node import require_assertions
 
 app = typer.Typer()
 
@@ -61,13 +66,6 @@ def backup(
     It writes the backup, but exits with 1, if the history has gaps or damage, if references of the last 30 days'
     payments are missing, or if no majority confirms the log.
     """
-    import msgspec
-
-    from raftbook.basics.garbage_collector import tune_garbage_collector
-    from raftbook.cluster.config.cluster_file import load_config
-    from raftbook.cluster.maintenance.inquiries import Progress, ask_for_progress
-    from raftbook.cluster.offline.backup import create_backup
-
     loaded = load_config(config, os.environ)
     node_id = only_node(loaded) if node_id is None else node_id
     source = loaded.node_folder(node_id, data_dir)
@@ -162,14 +160,6 @@ def restore(
     new id, so nodes with old data cannot join. Clients can detect the restore by that id. A folder that has files is
     never overwritten. --same-cluster is refused while a node of the old cluster answers.
     """
-    import msgspec
-
-    from raftbook.basics.garbage_collector import tune_garbage_collector
-    from raftbook.cluster.config.cluster_file import load_config
-    from raftbook.cluster.maintenance.ownership import keeping_owner
-    from raftbook.cluster.maintenance.restore import Backup, restore_same_cluster
-    from raftbook.serving.process.node import require_assertions
-
     if same_cluster == practice:
         raise WrongUsageError(
             "give either --same-cluster, if all machines are lost, or --practice, for a copy beside the live cluster"
@@ -233,13 +223,6 @@ def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir
 
     It copies the limits and `require_keys` from `live`. Without `live`, it requires keys if the backup has an admin's.
     """
-    from msgspec.structs import replace
-
-    from raftbook.basics.listening import free_ports
-    from raftbook.cluster.config.cluster import ClusterConfig, Config, NodeConfig, SecurityConfig
-    from raftbook.cluster.config.cluster_file import FOUNDING
-    from raftbook.vocabulary.types import Role
-
     keys = source.state.exchange.api_keys.records.values()
     security = SecurityConfig(require_keys=any(key.role is Role.ADMIN for key in keys))
     live = live or Config(cluster=ClusterConfig(name=source.manifest.checked.cluster), nodes=(), security=security)
@@ -257,11 +240,6 @@ def _practice_config(source: Backup, live: Config | None, node_id: str, data_dir
 
 def _restore_for_practice(source: Backup, config: Config, config_file: Path) -> Restored:
     """Restores the only node of `config`, and writes its configuration."""
-    from msgspec.structs import replace
-
-    from raftbook.cluster.config.cluster_file import dumps, parse_config
-    from raftbook.cluster.maintenance.restore import restore_for_practice
-
     if os.path.lexists(config_file):
         raise DataFolderError(f"{config_file} exists already, so nothing was changed; give another --data-dir")
     # Parse the configuration only to validate the node id.

@@ -1,23 +1,20 @@
 """`raftbook certs …`: a cluster's certificate authority, and the certificates that it makes and renews."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
+lazy from cryptography import x509
 
 from cli.common import options
 from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.tables import Column, FittingTable, Json
-
-if TYPE_CHECKING:
-    from cryptography import x509
-
-    from raftbook.security.certificate_files import Written
+lazy from raftbook.security import certificates
+lazy from raftbook.security.certificate_files import CertificateFolder, Written, read_certificates
+lazy from raftbook.security.certificates import AUTHORITY_DAYS, LEAF_DAYS, LOOPBACK_HOSTS, is_signed_by
 
 app = typer.Typer(help="Create and renew the TLS certificates of a cluster.", no_args_is_help=True)
 
@@ -42,9 +39,6 @@ DEFAULT_FOLDER = Path("certs")
 @app.command()
 def init(folder: Folder = DEFAULT_FOLDER, days: Days = None, output: options.Output = None) -> None:
     """Creates the CA of the cluster: ca.pem, which is public, and ca.key, which is secret."""
-    from raftbook.security.certificate_files import CertificateFolder
-    from raftbook.security.certificates import AUTHORITY_DAYS
-
     written = CertificateFolder(folder).init(now=datetime.now(UTC), days=days or AUTHORITY_DAYS)
     _tell([written], output, f"next: raftbook certs node ID --host HOST --folder {shlex.quote(str(folder))}")
 
@@ -58,9 +52,6 @@ def node(
     output: options.Output = None,
 ) -> None:
     """Creates a certificate and a private key for each node."""
-    from raftbook.security.certificate_files import CertificateFolder
-    from raftbook.security.certificates import LEAF_DAYS, LOOPBACK_HOSTS
-
     made = CertificateFolder(folder)
     now = datetime.now(UTC)
     written = [made.new_node(one, hosts or LOOPBACK_HOSTS, now=now, days=days or LEAF_DAYS) for one in ids]
@@ -77,9 +68,6 @@ def client(
     output: options.Output = None,
 ) -> None:
     """Creates a client's certificate and private key, for clusters that require client certificates."""
-    from raftbook.security.certificate_files import CertificateFolder
-    from raftbook.security.certificates import LEAF_DAYS
-
     written = CertificateFolder(folder).new_client(name, now=datetime.now(UTC), days=days or LEAF_DAYS)
     files = "--ca-file", folder / "ca.pem", "--cert-file", written.certificate_file, "--cert-key-file", written.key_file
     _tell([written], output, f"next: raftbook cluster status {shlex.join(map(str, files))}")
@@ -91,8 +79,6 @@ def phones(folder: Folder = DEFAULT_FOLDER, output: options.Output = None) -> No
 
     It is valid only for private addresses, and for the names of the nodes' certificates in the folder.
     """
-    from raftbook.security.certificate_files import CertificateFolder
-
     _tell([CertificateFolder(folder).for_phones()], output, "next: let people install this file, and no other")
 
 
@@ -109,8 +95,6 @@ def renew(
     A running node loads its new certificate on SIGHUP. If you renew the CA, the certificates it signed stay valid, but
     all nodes and clients need the new ca.pem before the old one expires. A node reads ca.pem only when it starts.
     """
-    from raftbook.security.certificate_files import CertificateFolder
-
     kept = CertificateFolder(folder)
     now = datetime.now(UTC)
     written = [kept.renew(name, hosts=hosts or None, now=now, days=days) for name in names]
@@ -126,9 +110,6 @@ def renew(
 @app.command()
 def show(folder: Folder = DEFAULT_FOLDER, output: options.Output = None) -> None:
     """Lists the certificates in the folder, with their hosts and when they expire."""
-    from raftbook.security.certificate_files import CertificateFolder, read_certificates
-    from raftbook.security.certificates import is_signed_by
-
     kept = CertificateFolder(folder)
     remedy = "move it out of the folder"
     found = [(file, read_certificates(file, remedy=remedy)[0]) for file in kept.certificate_files()]
@@ -148,8 +129,6 @@ def _tell(written: Sequence[Written], output: OutputFormat | None, following: st
 
 
 def _document(file: Path, certificate: x509.Certificate) -> dict[str, Any]:
-    from raftbook.security import certificates
-
     return {
         "file": str(file),
         "kind": certificates.kind_of(certificate).value,

@@ -1,7 +1,5 @@
 """`raftbook fix …`: FIX sessions."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Final
 
@@ -16,6 +14,7 @@ from cli.display.output import OutputFormat, print_json, print_result
 from cli.display.tables import Cell, Column, FittingTable, Json, utc_time
 from raftbook.errors import InvalidKeyError
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, account_of_fix_sender
+lazy from raftbook.security.signing import fix_text_to_sign, parse_key, sign
 
 app = typer.Typer(help="Work with FIX sessions.", no_args_is_help=True)
 
@@ -39,8 +38,6 @@ def password(
 
     The Username (553) is the id of the key. The password opens this session and nothing else. No node is asked.
     """
-    from raftbook.security.signing import fix_text_to_sign, parse_key, sign
-
     if api_key is None:
         raise WrongUsageError(f"the password is made from your API key; set {VARIABLE}, or give --api-key @FILE")
     try:

@@ -1,12 +1,10 @@
 """`raftbook correct trade --order-id`: one bust for each trade of an order, after a dry run of them all."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING
 
 import typer
+lazy from rich.text import Text
 
 from cli.common.access import Access, talk
 from cli.common.confirmation import ask_first
@@ -15,17 +13,13 @@ from cli.display.errors import ExitCode, tell
 from cli.display.output import OutputFormat, print_result
 from cli.display.tables import Json
 from raftbook.errors import ProblemError
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
+lazy from raftbook.client import RaftbookClient
 
 
 def bust_order(
     order_id: int, fields: Json, access: Access, output: OutputFormat | None, *, dry_run: bool, yes: bool
 ) -> None:
     """Busts all trades of an order. Exits with 1 if a bust is refused, and sends none if the dry run fails."""
-    from rich.text import Text
-
     given = {name: value for name, value in fields.items() if value is not None}
     trade_ids = talk(access, lambda client: _trades_of(client, order_id))
     commands = [{"op": "correct_trade", "trade_id": trade_id, **given} for trade_id in trade_ids]

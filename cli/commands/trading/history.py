@@ -1,13 +1,11 @@
 """`raftbook fills`, `raftbook settlements`, `raftbook transfers` and `raftbook history …`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -16,7 +14,7 @@ from cli.common.access import Access, own_words_for_gaps, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.common.submission import submits
 from cli.display.errors import WrongUsageError, tell, tell_gap
-from cli.display.output import OutputFormat, print_result, wants_table
+from cli.display.output import OutputFormat, print_result, progress_bar, wants_table
 from cli.display.render import FILLS, SETTLEMENTS
 from cli.display.spreadsheet import (
     COLUMNS,
@@ -32,9 +30,11 @@ from cli.display.spreadsheet import (
 from cli.display.tables import FittingTable, Json
 from cli.display.venue import TRANSFERS
 from raftbook.vocabulary.commands import WaiveReferences
-
-if TYPE_CHECKING:
-    from raftbook.client.values.tables import Table
+lazy from cli.extras.follow.copier import Copier
+lazy from cli.extras.follow.database import Database
+lazy from cli.extras.follow.drivers import driver_for
+lazy from cli.extras.follow.lag import Lag
+lazy from raftbook.client.values.tables import Table
 
 app = typer.Typer()
 history_app = typer.Typer(
@@ -218,8 +218,6 @@ def export(
     output: options.Output = None,
 ) -> None:
     """Writes the trading history to a file for pandas, a spreadsheet or a database, oldest first."""
-    from cli.display.output import progress_bar
-
     if what in ("transfers", "holds") and symbol is not None:
         raise WrongUsageError(f"{what} have no symbol; leave out --symbol")
     if what == "ledger" and symbol is not None:
@@ -292,12 +290,6 @@ def follow(
     It makes the tables trades, fills, orders, transfers, holds, settlements, ledger and balances. You can stop it at
     any moment; it goes on where it was.
     """
-    from cli.display.output import progress_bar
-    from cli.extras.follow.copier import Copier
-    from cli.extras.follow.database import Database
-    from cli.extras.follow.drivers import driver_for
-    from cli.extras.follow.lag import Lag
-
     lag, trades = Lag(tells_progress=not sys.stderr.isatty(), tells_end=not once), 0
     with closing(driver_for(target, schema)) as driver, progress_bar("trades copied", None) as advance:
 

@@ -1,7 +1,5 @@
 """`raftbook book`, `trades` and `instruments`."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from typing import Final
@@ -15,6 +13,7 @@ from cli.display.output import OutputFormat, print_result, wants_table
 from cli.display.render import INSTRUMENTS, TRADES, ladder
 from cli.display.spreadsheet import INSTRUMENT_COLUMNS, TRADE_COLUMNS, print_book, print_rows
 from cli.display.tables import FittingTable
+lazy from cli.display import live_book
 
 app = typer.Typer()
 
@@ -43,8 +42,6 @@ def book(
             raise WrongUsageError("--watch always shows the latest book; leave out --consistency and --at-least")
         if output is OutputFormat.CSV:
             raise WrongUsageError("--watch has no csv output; use -o json or -o table")
-        from cli.display import live_book
-
         follow = live_book.watch_book if wants_table(output) else live_book.print_book
         most = sys.maxsize if str(depth) == "all" else depth or DEFAULT_DEPTH
         talk(access, lambda client: follow(client, symbol, most))

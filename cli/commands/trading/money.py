@@ -1,7 +1,5 @@
 """`raftbook balances`, `positions`, `money`, `asset …`, and the commands for payments and holds."""
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """`raftbook submit`, `cancel`, `cancel-all`, `cancel-after`, `replace` and `orders`."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -20,6 +18,11 @@ from cli.display.spreadsheet import print_orders
 from cli.display.tables import FittingTable
 from raftbook.vocabulary.commands import CancelAfter, CancelAll, CancelOrder, NewList, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import OrderStatus, Side
+lazy from cli.common.decimals import NodeDecimals
+lazy from cli.common.dry_run import dry_run_order
+lazy from cli.extras.files.bulk_submission import submit_file
+lazy from cli.extras.files.dry_run import dry_run_file
+lazy from cli.extras.files.order_file import FileOptions
 
 app = typer.Typer()
 
@@ -111,17 +114,11 @@ def submit(
     if words:
         order = with_words(order, words)
     if file is not None:
-        from cli.extras.files.order_file import FileOptions
-
         _check_options_with_file(context)
         given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful, op)
         if dry_run:
-            from cli.extras.files.dry_run import dry_run_file
-
             dry_run_file(file, given, access=access, output=output)
         else:
-            from cli.extras.files.bulk_submission import submit_file
-
             submit_file(file, given, access=access, output=output)
         return
     if batch is not None or resume or from_line > 1 or sheet is not None or named or op or allow_doubtful:
@@ -133,12 +130,8 @@ def submit(
     for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):
         if order[name] is None:
             raise WrongUsageError(f"--{name} is missing; {BOTH_FORMS}, or give a --file of orders")
-    from cli.common.decimals import NodeDecimals
-
     linked = list_of(order, links, NodeDecimals(access))
     if dry_run:
-        from cli.common.dry_run import dry_run_order
-
         dry_run_order(linked or {"op": "new", **order}, access=access, output=output)
     else:
         wait_s = timeout_s if wait == "committed" else 0.0

@@ -1,7 +1,5 @@
 """`raftbook receipt …`: statements that a majority of the voters signs, and that anybody can check."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -13,6 +11,9 @@ from cli.common.notes import collect, print_note, read_note
 from cli.display.errors import ExitCode, tell
 from cli.display.output import print_result
 from raftbook.errors import FormerVotersError
+lazy from raftbook.notary.notes import Note
+lazy from raftbook.notary.receipts import list_that_signed
+lazy from raftbook.notary.voters import Voters
 
 app = typer.Typer(help="Get a signed receipt for a fill or a balance, and check it offline.", no_args_is_help=True)
 
@@ -65,10 +66,6 @@ def check(
 
     The exit code is 1 if it is not valid. It is 3 if its signers are former voting nodes that --voters cannot confirm.
     """
-    from raftbook.notary.notes import Note
-    from raftbook.notary.receipts import list_that_signed
-    from raftbook.notary.voters import Voters
-
     newest, published = read_note(voters, lambda content: (Voters.parse(content), content))
 
     def checked(content: bytes) -> tuple[Note, Voters]:

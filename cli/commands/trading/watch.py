@@ -1,10 +1,8 @@
 """`raftbook watch`: prints a feed as JSON lines. If its node fails, the feed continues at another one."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal, cast
+from typing import Final, Literal, cast
 
 import typer
 
@@ -12,10 +10,11 @@ from cli.common import completion, options
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import OutputFormat, print_json
-
-if TYPE_CHECKING:
-    from raftbook.client import FeedMessage, RaftbookClient
-    from raftbook.client.live.feed import Feed
+lazy from cli.common.decimals import NodeDecimals
+lazy from cli.display.render import feed_line
+lazy from cli.display.tables import clock_time
+lazy from raftbook.client import FeedMessage, RaftbookClient
+lazy from raftbook.client.live.feed import Feed
 
 app = typer.Typer()
 
@@ -75,8 +74,6 @@ def watch(
     If the node fails, the feed continues at another one without a gap or a repeat. Ctrl-C ends it. With --output table,
     each message is one line of text.
     """
-    from cli.common.decimals import NodeDecimals
-
     if channel in OF_ACCOUNTS and account is None and (account := NodeDecimals(access).own_account) is None:
         raise WrongUsageError(f"--channel {channel} needs an account; add --account")
     if channel in (BALANCES, POSITIONS) and (symbol is not None or from_sequence is not None):
@@ -149,8 +146,6 @@ async def print_feed(
 
 
 def _tell_staleness(since: int | None) -> None:
-    from cli.display.tables import clock_time
-
     if since is None:
         tell("the feed is up to date again")
     else:
@@ -171,8 +166,6 @@ async def _print(client: RaftbookClient, output: OutputFormat | None, message: F
     if output is not OutputFormat.TABLE:
         print_json(message)  # JSON is the default on a terminal too, since a feed is meant for programs.
         return
-    from cli.display.render import feed_line
-
     shown = dict(message)
     # The message does not say whether the settlement was a refund, so look the instrument up.
     if "settlement_price" in message:

@@ -1,7 +1,5 @@
 """The command `raftbook demo`."""
 
-from __future__ import annotations
-
 import errno
 import math
 import shlex
@@ -11,12 +9,18 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+lazy import tempfile
 
 import typer
 
 from cli.common import options
 from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import console, print_result, wants_table
+lazy from cli.extras.demo.open_market import run_open_market
+lazy from cli.extras.demo.scenario import Plan, run_scenario
+lazy from cli.extras.demo.view import closing_json, closing_view, progress_view, verdict
+lazy from raftbook.basics.child_processes import module_command
+lazy from raftbook.extras.local_cluster.local_cluster import run_until_ended
 
 app = typer.Typer()
 
@@ -64,18 +68,11 @@ def demo(
     With --keep, it runs a three-node sandbox instead, with ACME as an extra symbol. It prints the addresses of the
     trading pages, and a command that causes a partition. It stays open until Ctrl-C.
     """
-    from raftbook.extras.local_cluster.local_cluster import run_until_ended
-
     if keep:
         if seconds is not None or data is not None:
             raise WrongUsageError("--keep runs until Ctrl-C; leave out --seconds and --data")
-        from cli.extras.demo.open_market import run_open_market
-
         run_until_ended(run_open_market(kill_leader_every_s, seed, rate or DEFAULT_MARKET_RATE, output))
         return
-
-    from cli.extras.demo.scenario import Plan, run_scenario
-    from cli.extras.demo.view import closing_json, closing_view, progress_view, verdict
 
     file = Path(data) if data is not None else None
     if seconds is None:  # Recorded order flow is replayed to its end.
@@ -99,8 +96,6 @@ def next_command() -> str:
 
     It names the program the way it was started, since `make demo` does not put `raftbook` on the PATH.
     """
-    from raftbook.basics.child_processes import module_command
-
     program = ["raftbook" if shutil.which("raftbook") == sys.argv[0] else sys.argv[0]]
     if program[0].endswith(".py"):
         program = module_command("raftbook")
@@ -113,8 +108,6 @@ def temporary_folder() -> Iterator[Path]:
 
     It is deleted if the terminal or pipe of the demo has closed, since nobody would learn where it is.
     """
-    import tempfile
-
     folder = Path(tempfile.mkdtemp(prefix="raftbook-demo-"))
     is_kept = False
     try:

@@ -1,7 +1,5 @@
 """`raftbook demo --keep`: a three-node sandbox that trades the sandbox's instruments and the demo's ACME."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """The demo's partition: the leader is cut off, still takes an order, and rejoins the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

@@ -1,7 +1,5 @@
 """Runs a market on real local nodes for a limited time, and then checks their logs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,27 +1,22 @@
 """The display of the demonstration: a live view on a terminal, otherwise lines, and tables at the end."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from rich.console import Group
 from rich.live import Live
 from rich.text import Text
+lazy from rich.table import Table
 
 from cli.display.errors import tell
 from cli.display.output import error_console
 from cli.display.render import ladder, short_digest
 from cli.display.tables import Cell, Column, FittingTable, Json, facts
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
-    from cli.extras.demo.partition import Partition
-    from cli.extras.demo.scenario import Outcome, Run
+lazy from cli.extras.demo.partition import Partition
+lazy from cli.extras.demo.scenario import Outcome, Run
 
 LINE_INTERVAL_S: Final = 2.0
 WHY_REFUSED: Final = ", as expected: the traders are random, and also cancel filled orders"

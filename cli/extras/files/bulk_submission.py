@@ -5,8 +5,6 @@ program can wait for the answer to one line before it writes the next. A line th
 its place.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -19,7 +17,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy import sqlite3
 
 import msgspec
 import typer
@@ -32,6 +31,7 @@ from cli.display.errors import ExitCode, WrongUsageError, tell, tell_warning
 from cli.display.output import OutputFormat, print_json, progress_bar, wants_table
 from cli.display.render import report_line
 from cli.display.spreadsheet import report_writer
+from cli.display.tables import Json
 from cli.extras.files.order_file import (
     FileCommand,
     FileOptions,
@@ -45,6 +45,8 @@ from cli.extras.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.systems import state_folder
+from raftbook.client import RaftbookClient
+from raftbook.client.sending.outgoing import LIFETIME_S, may_be_repeated
 from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, retried
 from raftbook.client.values.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
@@ -52,10 +54,6 @@ from raftbook.extras.files.orders.lines import Line
 from raftbook.formats.json import value_of_field
 from raftbook.vocabulary.commands import Trait, ops_with
 from raftbook.vocabulary.types import Reason
-
-if TYPE_CHECKING:
-    from cli.display.tables import Json
-    from raftbook.client import RaftbookClient
 
 STDIN: Final = "-"
 SYMBOLS_NAMED: Final = 3
@@ -242,8 +240,6 @@ class BulkSubmission:
 
     def broken_off(self, sent: int) -> OutcomeUnknownError:
         """Records the first `sent` unanswered commands as lost. Returns an error that tells the user how to resume."""
-        from raftbook.client.sending.outgoing import LIFETIME_S, may_be_repeated
-
         lost = self.under_way[:sent]
         for command in lost:
             if command.order_key is not None:
@@ -463,8 +459,6 @@ class LostAnswers:
 @contextlib.contextmanager
 def _locked(path: Path) -> Iterator[None]:
     """Holds an exclusive file lock. It uses SQLite, whose locks work on every operating system. Raises OSError."""
-    import sqlite3
-
     try:
         with contextlib.closing(sqlite3.connect(path, timeout=LOCK_WAIT_S)) as lock:
             lock.execute("BEGIN EXCLUSIVE")

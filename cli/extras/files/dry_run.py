@@ -4,12 +4,10 @@ Corrections and dividends depend on all accounts and on past trades. A file that
 or settles a prediction-market question, is therefore sent to a node, which runs it on a copy of its state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 import typer
@@ -23,6 +21,7 @@ from cli.display.output import OutputFormat, print_json, wants_table
 from cli.extras.files.bulk_submission import LostAnswers, commands_of, default_path, is_repeat, refusal
 from cli.extras.files.order_file import FileCommand, FileOptions, UnreadableLinesError
 from raftbook.basics.line_numbers import lines_named
+from raftbook.client import RaftbookClient
 from raftbook.engine.corrections.adjustments import Adjustment
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import (
@@ -32,9 +31,6 @@ from raftbook.formats.json import (
     command_from_json,
 )
 from raftbook.vocabulary.commands import Command, EditQuestion, SettleQuestion
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
 
 _REPEATED: Final = "had been entered before and would not be entered again"
 _Entry = FileCommand | Mapping[str, Any]

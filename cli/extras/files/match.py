@@ -1,22 +1,26 @@
 """`raftbook match`: runs commands from a file or standard input through a local engine, without a cluster."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys
 from collections.abc import Callable
 from io import BufferedReader, UnsupportedOperation
-from typing import TYPE_CHECKING, Annotated, cast
+from typing import Annotated, cast
 
 import typer
 
 from cli.common import options
+from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import console, wants_table, write_lines
+from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import AddInstrument
-
-if TYPE_CHECKING:
-    from raftbook.formats.json import Json
+lazy from cli.display.render import BALANCES, event_line, ladder
+lazy from cli.display.tables import FittingTable
+lazy from cli.display.venue import POSITIONS
+lazy from cli.extras.files.matcher import Matcher
+lazy from raftbook.extras.files.orders.reader import OrderFileReader
+lazy from raftbook.extras.files.orders.streams import read_batches
+lazy from raftbook.formats.json import Json, dumps
 
 app = typer.Typer()
 
@@ -51,13 +55,6 @@ def match(
     {"op":"book","symbol":"ACME","depth":5} prints the book. {"op":"positions"} and {"op":"balances"} print all
     positions and balances. A line that cannot be read is answered with `command_rejected` and changes nothing.
     """
-    from cli.display.errors import ExitCode, WrongUsageError, tell
-    from cli.extras.files.matcher import Matcher
-    from raftbook.errors import InvalidCommandError
-    from raftbook.extras.files.orders.reader import OrderFileReader
-    from raftbook.extras.files.orders.streams import read_batches
-    from raftbook.formats.json import dumps
-
     stream = cast("BufferedReader", file or sys.stdin.buffer)
     matcher = Matcher(instrument or ())
     symbols = list(matcher.exchange.instruments)
@@ -98,10 +95,6 @@ def _is_file(stream: BufferedReader) -> bool:
 
 
 def _table_writer() -> Callable[[list[Json]], None]:
-    from cli.display.render import BALANCES, event_line, ladder
-    from cli.display.tables import FittingTable
-    from cli.display.venue import POSITIONS
-
     screen = console()
 
     def write(values: list[Json]) -> None:

@@ -1,11 +1,9 @@
 """Runs JSON commands through a local engine, for `raftbook match`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -28,11 +26,8 @@ from raftbook.formats.json.decimals import ExchangeDecimals
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.time_zones import with_offsets
 from raftbook.vocabulary.commands import AddInstrument, Command
+from raftbook.vocabulary.execution import Execution
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
-
-if TYPE_CHECKING:
-    from raftbook.vocabulary.execution import Execution
-
 
 _SYMBOLS_NAMED: Final = 3
 _SYMBOL: Final = msgspec.json.Decoder(str)

@@ -9,8 +9,6 @@ gets the same id, because a new file cannot be distinguished from a corrected fi
 it is. An order list gets its `client_list_id` in the same way.
 """
 
-from __future__ import annotations
-
 import os
 from array import array
 from collections import Counter
@@ -18,7 +16,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from hashlib import blake2b
 from itertools import chain, pairwise
-from typing import IO, TYPE_CHECKING, Final, NamedTuple
+from typing import IO, Final, NamedTuple
 
 import msgspec
 
@@ -31,10 +29,8 @@ from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import CHUNK_BYTES, command_of, read_batches
 from raftbook.formats.json import Json, KeptConditions
 from raftbook.formats.json.admission import mistaken_time
+from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.typed.spellings import respelled
-
-if TYPE_CHECKING:
-    from raftbook.formats.json.decimals import Decimals
 
 LINES_NAMED: Final = 5
 """How many further unreadable lines an error message names after the first."""

@@ -1,32 +1,28 @@
 """Refuses a new run of a file if some of its orders were entered before. The exchange would skip these orders."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import UNSET
 
 from cli.common.access import Access, talk
 from cli.display.errors import WrongUsageError
 from raftbook.basics.line_numbers import lines_named
+from raftbook.client import RaftbookClient
 from raftbook.client.sending.pipelining import retried
 from raftbook.client.values.arguments import ID_FIELDS, named_order_ids, path_of_order
 from raftbook.errors import ProblemError
 from raftbook.formats.json import value_of_field
-
-if TYPE_CHECKING:
-    from cli.extras.files.order_file import FileCommand
-    from raftbook.client import RaftbookClient
+lazy from cli.extras.files.order_file import FileCommand
 
 _MOST_LOOKUPS: Final = 200
 """Up to this many orders are looked up one by one. For more, each account's orders are listed. For more
 accounts than this, one list has all orders that the key may read."""
 _PAGE_ORDERS: Final = 5_000
-_Name: TypeAlias = tuple[str, str, str]
+type _Name = tuple[str, str, str]
 """An order's symbol, account and client order id."""
 
 

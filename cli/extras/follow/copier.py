@@ -1,7 +1,5 @@
 """Copies the history database, one range of log entries at a time. After a failure, it resumes where it stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -1,8 +1,6 @@
 """Reads and writes the copy's tables. Rows and the copy's log position are always written in one transaction."""
 
 # ruff: noqa: S608 (the names in its SQL are those of TABLES)
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
 from typing import Final

@@ -1,7 +1,5 @@
 """The database drivers for PostgreSQL and SQLite."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -224,7 +222,7 @@ class Postgres:
 
     def __init__(self, url: str, schema: str | None) -> None:
         try:
-            import psycopg
+            import psycopg  # noqa: PLC0415 (it is optional)
         except ImportError as error:
             raise WrongUsageError('PostgreSQL needs another package: pip install "psycopg[binary]"') from error
         try:

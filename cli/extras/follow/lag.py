@@ -1,7 +1,5 @@
 """Reports how far the copy is behind the cluster, in messages and as Prometheus metrics."""
 
-from __future__ import annotations
-
 import math
 import time
 from typing import Final

@@ -3,8 +3,6 @@
 The columns match the exports. Each time also has a `_ns` column, since databases keep only microseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, MutableMapping
 from datetime import UTC, datetime, timedelta
 from decimal import Context, Decimal

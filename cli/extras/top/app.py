@@ -1,13 +1,11 @@
 """The screen of `raftbook top`: nodes above, rates in the middle, markets below."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence
 from decimal import Decimal
 from math import inf
-from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 from rich.text import Text
 from textual.app import App, ComposeResult
@@ -15,6 +13,8 @@ from textual.containers import Horizontal, Vertical
 from textual.screen import ModalScreen, Screen
 from textual.widget import Widget
 from textual.widgets import DataTable, Footer, Sparkline, Static
+lazy from textual import events
+lazy from textual.binding import BindingType
 
 from cli.common.diagnosis import advice
 from cli.display.live_book import FRAME_INTERVAL_S, LiveLadder, live_ladder, node_names
@@ -33,15 +33,8 @@ from cli.display.tables import (
     places_that_fit,
 )
 from raftbook.errors import ProblemError, UnreachableError
-
-if TYPE_CHECKING:
-    from textual import events
-    from textual.binding import BindingType
-
-    from cli.extras.top.source import Source
-    from raftbook.client import RaftbookClient
-
-WidgetT = TypeVar("WidgetT", bound=Widget)
+lazy from cli.extras.top.source import Source
+lazy from raftbook.client import RaftbookClient
 
 RATES: Final = (("submissions", "commands/s"), ("orders", "orders/s"), ("trades", "trades/s"))
 NODE_TABLE_FRAME: Final = 3
@@ -189,7 +182,7 @@ class TopApp(App[None]):
     def on_resize(self, _: events.Resize) -> None:
         self.show()
 
-    def _widget(self, selector: str, kind: type[WidgetT]) -> WidgetT:
+    def _widget[WidgetT: Widget](self, selector: str, kind: type[WidgetT]) -> WidgetT:
         """A widget of the main screen, even while another screen covers it."""
         return self.screen_stack[0].query_one(selector, kind)
 

@@ -1,14 +1,15 @@
 """The command `raftbook top`."""
 
-from __future__ import annotations
-
 from typing import Final
+lazy import asyncio
 
 import typer
 
 from cli.common import options
 from cli.common.access import Access, open_client, talk
 from cli.display.output import print_json, wants_table
+lazy from cli.extras.top.app import TopApp
+lazy from cli.extras.top.source import Source
 
 app = typer.Typer()
 
@@ -29,19 +30,12 @@ def top(
     rates measured over --interval.
     """
     if not wants_table(output):
-        from cli.extras.top.source import Source
-
         print_json(talk(access, lambda client: Source(client).read_with_rates(interval_s)))
         return
-    import asyncio
-
     asyncio.run(_run(access, interval_s))
 
 
 async def _run(access: Access, interval_s: float) -> None:
-    from cli.extras.top.app import TopApp
-    from cli.extras.top.source import Source
-
     async with open_client(access) as client:
         source = Source(client)
         await source.read()  # If no node answers, fail before the screen opens.

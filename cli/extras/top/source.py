@@ -1,18 +1,14 @@
 """Reads the data of `raftbook top` from the nodes: the cluster, its markets, and rates."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import defaultdict
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from cli.display.rate import Rate
-
-if TYPE_CHECKING:
-    from cli.display.tables import Json
-    from raftbook.client import RaftbookClient
+lazy from cli.display.tables import Json
+lazy from raftbook.client import RaftbookClient
 
 ENDED_SHOWN: Final = 20
 """The screen shows at most this many ended markets: the most recently added ones."""

@@ -1,16 +1,12 @@
 """An account's open orders, fills, busts and money, built from its channels and from the history. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Context, Decimal
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftbook.client.policy.outcomes import accounts_in
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Balance, Fill, Instrument, Order, Position, Report
+lazy from raftbook.client.values.documents import Balance, Fill, Instrument, Order, Position, Report
 
 _EXACT: Final = Context(prec=60)
 """The context for decimal arithmetic. The program's own context might round."""

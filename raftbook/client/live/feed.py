@@ -1,13 +1,11 @@
 """A feed that survives the failure of its node. It resumes at another node, with no message missing or repeated."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping
 from enum import Enum
 from math import inf
-from typing import TYPE_CHECKING, Final, Self, cast
+from typing import Final, Self, cast
 
 from raftbook.client.live.shared_connection import NoRoomError, SharedConnection, Subscription
 from raftbook.client.policy.backoff import BRIEF_S
@@ -22,10 +20,8 @@ from raftbook.client.transport.silence import CHECK_S, SETTLE_S, UNCONFIRMED_S, 
 from raftbook.client.transport.stream_connection import FELL_BEHIND, StreamEndedError, problem_of_message
 from raftbook.client.values.plain_values import plain
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
-
-if TYPE_CHECKING:
-    from raftbook.client.live.feed_streams import FeedStreams
-    from raftbook.client.values.documents import FeedMessage
+lazy from raftbook.client.live.feed_streams import FeedStreams
+lazy from raftbook.client.values.documents import FeedMessage
 
 RECONNECT_TIMEOUT_S: Final = 60.0
 """The default time limit for finding another node after a lost connection."""

@@ -1,7 +1,5 @@
 """Chooses the node and the connection of a feed."""
 
-from __future__ import annotations
-
 import logging
 import random
 from collections.abc import Callable, Collection, Mapping, Sequence

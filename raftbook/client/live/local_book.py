@@ -3,14 +3,12 @@
 At the same sequence, it equals the node's book.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
 from collections.abc import AsyncIterator, Callable, Iterable
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Self, cast
+from typing import Any, Final, NamedTuple, Self, cast
 
 from sortedcontainers import SortedList
 
@@ -21,10 +19,8 @@ from raftbook.errors import SequenceGapError, UnreachableError
 from raftbook.formats.json import decimal_text
 from raftbook.market_data import Level3Book, OrderChange
 from raftbook.vocabulary.types import Side
-
-if TYPE_CHECKING:
-    from raftbook.client.live.feed import Feed
-    from raftbook.client.values.documents import BookOrder, FeedMessage, Indication, TradingStatusName
+lazy from raftbook.client.live.feed import Feed
+lazy from raftbook.client.values.documents import BookOrder, FeedMessage, Indication, TradingStatusName
 
 _log = logging.getLogger("raftbook.client")
 _NOT_OPEN = "this live book is not open; use `with client.local_book(symbol) as book:`, or `async with` if you await"

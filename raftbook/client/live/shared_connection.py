@@ -5,8 +5,6 @@ can have only one subscription for each place. Answers and refusals are matched 
 is the subscription's number.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -14,7 +12,9 @@ from contextlib import suppress
 from functools import partial
 from itertools import count
 from math import inf
-from typing import Final, TypeAlias
+from typing import Final
+
+lazy from websockets.exceptions import ConcurrencyError
 
 from raftbook.client.policy.failover_policy import Trouble
 from raftbook.client.policy.loops import Home
@@ -29,8 +29,8 @@ MAX_UNREAD_BYTES: Final = 4 << 20
 The oldest message does not count, since it may be a snapshot of any size.
 """
 
-Message: TypeAlias = dict[str, object]
-Place: TypeAlias = tuple[object, object]
+type Message = dict[str, object]
+type Place = tuple[object, object]
 
 
 def place_of(names: Mapping[str, object]) -> Place:
@@ -72,8 +72,6 @@ class Subscription:
             if self._ended_by is not None:
                 raise self._ended_by
             if self._waiter is not None and not self._waiter.done():
-                from websockets.exceptions import ConcurrencyError  # noqa: PLC0415 (slow to import)
-
                 raise ConcurrencyError("another task is already reading this feed")
             self._waiter = self.connection.home.loop.create_future()
             await self._waiter

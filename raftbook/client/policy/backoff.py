@@ -5,8 +5,6 @@ clients that fail together do not retry together. A program's own commands and t
 for it. The pages have the same rule in JavaScript.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

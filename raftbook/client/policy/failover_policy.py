@@ -5,8 +5,6 @@ It decides only about silence, slowness, lag and staleness. It knows nothing of 
 A subscriber leaves only after another address was ready. For slowness and lag, that address must also be better.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import Enum
 from math import inf

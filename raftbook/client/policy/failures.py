@@ -16,8 +16,6 @@ What the libraries raise at each step, and what the client makes of it:
 dialled_http.py turns the errors of anyio and of sockets into those of httpx2.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.client.policy.nodes import may_have_been_taken

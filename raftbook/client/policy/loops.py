@@ -1,7 +1,5 @@
 """Keeps the connections of each event loop and process apart. A connection works only where it was opened."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Coroutine

@@ -4,14 +4,12 @@ Error messages must not show a secret that is part of a URL. So the login is rem
 requests alone. Messages about an invalid URL leave out what may be secret.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64encode
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import httpx2
 import msgspec
@@ -19,9 +17,7 @@ import msgspec
 from raftbook.client.policy.failover_policy import Trouble
 from raftbook.errors import ConfigError, NoNodeError, ProblemError, RaftbookError, UnreachableError
 from raftbook.security.redaction import redacted
-
-if TYPE_CHECKING:
-    from raftbook.client.values.answers import Answer
+lazy from raftbook.client.values.answers import Answer
 
 HIDDEN_S: Final = 600.0
 """The interval at which a client tries the nodes' own addresses, if it has never reached one and its proxy answers."""

@@ -1,18 +1,13 @@
 """Tracks how a client's commands have ended, for the views of `watch` and for `cancel_all`. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from contextlib import AbstractContextManager
+from typing import Final, NamedTuple, Protocol
 
 from raftbook.vocabulary.commands import Trait, ops_with
-
-if TYPE_CHECKING:
-    from contextlib import AbstractContextManager
-
-    from raftbook.formats.json.documents.accounts import Report
-    from raftbook.vocabulary.stamps import Stamp
+from raftbook.vocabulary.stamps import Stamp
+lazy from raftbook.formats.json.documents.accounts import Report
 
 MOST_ACCOUNTS: Final = 1_000
 """The most accounts that one sender's unknown outcomes name. With more, they count for all accounts."""

@@ -1,7 +1,5 @@
 """Slows the client down to the rate limit of a node or a proxy. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC
 from email.utils import parsedate_to_datetime

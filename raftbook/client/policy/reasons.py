@@ -1,7 +1,5 @@
 """Explains why a connection to a node failed, and what to change."""
 
-from __future__ import annotations
-
 import errno
 import re
 import ssl

@@ -1,13 +1,11 @@
 """Lets thousands of concurrent calls wait inside the client, so that the nodes see only a few of them at a time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -15,7 +13,6 @@ from raftbook.client.policy.pacing import Window
 from raftbook.client.policy.timeouts import TIMEOUT_STEPS
 from raftbook.errors import RaftbookError, UnreachableError
 
-_T = TypeVar("_T")
 _STEP_S: Final = 0.1
 
 
@@ -133,7 +130,7 @@ class Unbroken:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()
 
-    async def result(self, request: Coroutine[Any, Any, _T], grace_s: float) -> _T:
+    async def result[T](self, request: Coroutine[Any, Any, T], grace_s: float) -> T:
         """Runs `request` and returns its result.
 
         If the caller is canceled, the request continues for at most `grace_s`.

@@ -1,7 +1,5 @@
 """Keeps the client from blaming a node for the time in which the program has blocked the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager

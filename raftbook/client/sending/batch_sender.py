@@ -1,12 +1,10 @@
 """A Sender for HTTP. It packs commands into requests, and asks for the reports of pending ones. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum, auto
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.client.policy.failures import HeldUpError, LostAnswerError, would_overtake
 from raftbook.client.policy.nodes import another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
@@ -14,9 +12,7 @@ from raftbook.client.policy.pacing import busy_pause_s
 from raftbook.client.sending.outgoing import Outgoing, runs_of, submission_of, with_not_after
 from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, MAX_WAIT_S, Context, Numbering, Sender
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 ROUND_PAUSE_S: Final = 0.05
 """The pause before each attempt, once all nodes have failed."""

@@ -1,13 +1,11 @@
 """Sends commands over a WebSocket (a "line"), for sessions and for calls with one command. It never resends."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final
 
 from raftbook.client.policy.failures import LostAnswerError, lost_if_taken
 from raftbook.client.policy.nodes import Nodes, another_may_serve
@@ -27,9 +25,7 @@ from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
 from raftbook.formats.binary.requests import encode_request
 from raftbook.formats.json import MAX_COMMAND_JSON_BYTES, OPERATIONS
 from raftbook.vocabulary.stamps import Stamp
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 IDLE_S: Final = 10.0
 """A WebSocket without commands is closed after this time. At most one is opened to each node within this time."""
@@ -54,7 +50,7 @@ _OPERATIONS: Final = frozenset(OPERATIONS) - {"correct_trade"}
 _ENVELOPE: Final = frozenset({"request_id", "stamp", "wait", "wait_s"})
 _MOST_BYTES: Final = MAX_COMMAND_JSON_BYTES - 200
 """The largest command that leaves room for the fields of `_ENVELOPE` in a message."""
-Form: TypeAlias = bytes | Mapping[str, object]
+type Form = bytes | Mapping[str, object]
 """A command in binary, or its JSON fields."""
 
 

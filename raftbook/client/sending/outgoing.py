@@ -1,9 +1,7 @@
 """Tracks a command that the client sends: its time limit, its stamp, and what is known of its copies. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.client.policy.failures import cause_of
 from raftbook.client.values.arguments import Forwarded, missing_id, named_order_ids
@@ -11,9 +9,7 @@ from raftbook.errors import OutcomeUnknownError
 from raftbook.formats.json import value_of_field
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.commands import TABLE
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 LIFETIME_S: Final = 5.0
 """The default time limit of a command, as on the nodes."""

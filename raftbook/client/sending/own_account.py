@@ -1,11 +1,9 @@
 """The account that a client fills in where a call names none: its `account`, or else the only account of its key."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, TypeAlias, cast
+from typing import Any, Final, cast
 
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.slots import SharedRequest
@@ -18,8 +16,8 @@ from raftbook.vocabulary.commands import OF_TRADERS, TABLE
 from raftbook.vocabulary.types import ALL_ACCOUNTS, IDENTIFIER_PATTERN
 
 _OPERATIONS: Final = tuple(row.op for row in TABLE if row.kind in OF_TRADERS)
-Get: TypeAlias = Callable[[str], Awaitable[Answer]]
-Fill: TypeAlias = Callable[[Sequence[Mapping[str, object]]], Awaitable[Sequence[Mapping[str, object]]]]
+type Get = Callable[[str], Awaitable[Answer]]
+type Fill = Callable[[Sequence[Mapping[str, object]]], Awaitable[Sequence[Mapping[str, object]]]]
 
 
 def lacks_account(document: Mapping[str, object]) -> bool:

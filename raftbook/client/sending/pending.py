@@ -9,8 +9,6 @@ executed the client's pending commands. These may have been lost if the old node
 limit, or once the new node has had a majority for LONGEST_HOLD_S.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

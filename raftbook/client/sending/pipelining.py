@@ -4,15 +4,13 @@ Three tasks share a BatchSender: one reads the input, one posts batches, and one
 limits the commands whose reports were not yielded yet, so a slow cluster or a slow consumer slows down the input.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from raftbook.client.policy.failures import cause_of
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, may_serve_later
@@ -22,9 +20,7 @@ from raftbook.client.sending.own_account import Fill
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.values.arguments import CommandLike, as_document, checked_commands, named_order_ids
 from raftbook.errors import OutcomeUnknownError, RaftbookError
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 MAY_BE_OWN_COPY: Final = "an answer was lost, so this may be a duplicate of the client's own first copy; it counts once"
 

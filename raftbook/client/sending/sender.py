@@ -1,11 +1,9 @@
 """The queue of a caller's commands. It stamps them, and decides which are sent again, and to which node. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.client.policy.failures import LostAnswerError, leaves_doubt
 from raftbook.client.policy.nodes import Nodes, another_may_serve
@@ -15,9 +13,7 @@ from raftbook.client.sending.outgoing import Outgoing, names_another_order, subm
 from raftbook.errors import ProblemError, RaftbookError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 ATTEMPT_WAIT_S: Final = 2.0
 """The time that a node gets to execute a command before the client tries another. Electing a leader takes less."""

@@ -9,8 +9,6 @@ If the connection is lost, the session connects to another node and sends the un
 order. A Sender decides that (SENDING.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import OrderedDict
@@ -18,7 +16,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import ExitStack, nullcontext, suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, Self, cast
+from typing import Final, Self, cast
 
 from raftbook.client.policy.backoff import BRIEF_S, random_share, reconnect_pause_s
 from raftbook.client.policy.failures import LostAnswerError
@@ -45,9 +43,7 @@ from raftbook.client.transport.stream_connection import (
 )
 from raftbook.client.values.arguments import CommandLike, as_document, seconds
 from raftbook.errors import BusyError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 _log = logging.getLogger("raftbook.client")
 

@@ -1,7 +1,5 @@
 """Finds the *strays* of a `cancel_all`: orders of canceled calls, which may reach the log after it. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 

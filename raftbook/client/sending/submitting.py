@@ -1,12 +1,10 @@
 """Sends the requests that a BatchSender plans, and passes the answers back to it (SENDING.md)."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from raftbook.client.policy.failures import LostAnswerError, is_cancellation, lost_if_taken, no_slot
 from raftbook.client.policy.loops import PerLoop
@@ -25,9 +23,7 @@ from raftbook.client.values.answers import unexpected_answer
 from raftbook.client.values.arguments import named_order_ids
 from raftbook.client.values.tables import documents_of
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 CANCEL_SLOT_WAIT_S: Final = 1.0
 """The longest time that a cancel waits for one of the slots that all calls share. It then uses a reserved slot."""

@@ -1,7 +1,5 @@
 """Distinguishes a failed node from a pause of the whole cluster, by asking whether the other nodes are ready."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress

@@ -4,8 +4,6 @@ The library takes several times longer to find a small message than the client t
 handshake, long messages, the wait for a full socket, and closing. An invalid frame ends the connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections import deque

@@ -1,16 +1,12 @@
 """The answer of a node, and the error that a refusal describes. Pure."""
 
-from __future__ import annotations
-
 import contextlib
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
+lazy import httpx2
 
 from raftbook.errors import InstanceStoppedError, ProblemError
-
-if TYPE_CHECKING:
-    import httpx2
 
 COMPLETE_HEADER: Final = "Raftbook-Complete-From"
 _END_OF_NOTE_TEXT: Final = "\n\n— ".encode()

@@ -1,7 +1,5 @@
 """Checks the commands and arguments that users pass to the client, and converts them for requests."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
@@ -24,7 +22,7 @@ from raftbook.formats.json.typed.spellings import field_named
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.stamps import Stamp
 
-CommandLike: TypeAlias = "Command | Mapping[str, object]"
+type CommandLike = Command | Mapping[str, object]
 """A command as a mapping of its JSON fields, or as a value of `raftbook.vocabulary.commands`."""
 
 NumberLike: TypeAlias = str | int | float | Decimal
@@ -43,7 +41,7 @@ _FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values(
 _ORDER_FIELDS: Final = frozenset(FORMS["new"].__struct_fields__) - {"side"}
 _PRICES: Final = ("price", "stop_price", "trailing_percent", "peg")
 _DECIDE_THE_TYPE: Final = frozenset({"order_type", "spend", "proceeds"})
-_Fields: TypeAlias = Mapping[str, object]
+type _Fields = Mapping[str, object]
 _EXAMPLE: Final = (
     '{"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "100.25", "quantity": "5"}'
 )

@@ -4,8 +4,6 @@ Prices and quantities are decimal strings. Times are integers, in nanoseconds si
 fields than its type; the client keeps them.
 """
 
-from __future__ import annotations
-
 # ruff: noqa: F405
 from datetime import datetime
 from typing import Literal, NotRequired, TypeAlias, TypedDict

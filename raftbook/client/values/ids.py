@@ -1,7 +1,5 @@
 """The ids that the client gives to new orders and lists, so that it can send them again safely."""
 
-from __future__ import annotations
-
 import secrets
 
 

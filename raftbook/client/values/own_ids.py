@@ -1,7 +1,5 @@
 """Lets a program name accounts, orders and payments by the keys of its own database. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final, TypeAlias

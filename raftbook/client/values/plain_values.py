@@ -3,8 +3,6 @@
 It imports neither library: a caller that has such a value has imported it already.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Collection, Mapping
 from datetime import date, timedelta

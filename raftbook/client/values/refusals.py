@@ -1,14 +1,10 @@
 """Turns the report of a command that was not accepted into an exception. Pure."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.errors import OutcomeUnknownError, RefusedError
 from raftbook.vocabulary.types import Reason
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 _OF_THIS_TRY: Final = (Reason.SUBMISSION_EXPIRED, Reason.TOO_MANY_TRANSFERS)
 

@@ -1,14 +1,15 @@
 """Answers that show as tables in notebooks. Where pandas is installed, they become data frames."""
 
-from __future__ import annotations
-
 import re
 import warnings
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from html import escape
 from typing import TYPE_CHECKING, Any, Final, NoReturn, get_type_hints
 
+lazy import pandas as pd
+
 from raftbook.client.values.answers import COMPLETE_HEADER, Answer, unexpected_answer
+lazy from raftbook.client.values import documents
 
 MOST_SHOWN: Final = 50
 """The maximum number of rows that a table shows in a notebook."""
@@ -51,8 +52,6 @@ class Table[T](list[T]):
 
         Without rows, it has a column for each field that a row may have.
         """
-        import pandas as pd  # noqa: PLC0415 (few programs need it)
-
         _warn(self.warning)
         rows: list[Any] = list(self)
         frame = pd.DataFrame(rows or {name: pd.Series(dtype=kind) for name, kind in _columns_of(self._row_type)})
@@ -84,8 +83,6 @@ def table_of[T](row_type: str | None, table: Table[T]) -> Table[T]:
 
 
 def _columns_of(row_type: str | None) -> Iterator[tuple[str, type]]:
-    from raftbook.client.values import documents  # noqa: PLC0415 (see table_of)
-
     hints = get_type_hints(getattr(documents, row_type)) if row_type else {}
     for name, hint in (hints | dict.fromkeys(_ONLY_IN_LISTS.get(row_type or "", ()))).items():
         yield name, hint if hint in (int, bool) else float if hint is str and not _TEXTS.fullmatch(name) else object

@@ -1,8 +1,7 @@
 """Suggests the right method when a program calls one that the client does not have. Pure."""
 
-from __future__ import annotations
-
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NoReturn
 
@@ -48,5 +47,5 @@ class NamesRightCall:
 def usage_of(method: Callable[..., object]) -> str:
     """Returns a method's parameters as in a call, such as `book(symbol, depth=…)`."""
     forms = {"KEYWORD_ONLY": "{}=…", "VAR_KEYWORD": "…"}
-    _, *parameters = inspect.signature(method).parameters.values()
+    _, *parameters = inspect.signature(method, annotation_format=Format.STRING).parameters.values()
     return f"{method.__name__}({', '.join(forms.get(one.kind.name, '{}').format(one.name) for one in parameters)})"

@@ -1,7 +1,5 @@
 """Parses the trading rules in a response of Binance's `exchangeInfo`: filters, and each symbol's features."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from functools import lru_cache
 from typing import Annotated, Any, Final

@@ -1,7 +1,5 @@
 """Checks the rules that span several keys of a configuration. Each ConfigError names the place and the fix."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Sequence
 from typing import Final

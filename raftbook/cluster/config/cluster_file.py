@@ -10,8 +10,6 @@ The keys of tables that occur only once may also be set as RAFTBOOK_<TABLE>_<KEY
 RAFTBOOK_LIMITS_MAX_BODY_BYTES, RAFTBOOK_RAFT_HEARTBEAT_S.
 """
 
-from __future__ import annotations
-
 import importlib.resources
 import re
 from collections.abc import Iterator, Mapping

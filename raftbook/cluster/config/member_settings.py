@@ -1,7 +1,5 @@
 """Converts a cluster's configuration into the settings of a `Member`."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ Debian's installer writes `127.0.1.1 HOSTNAME` into /etc/hosts. A node that list
 other machines. It may still work, since it also dials its peers. So this is a warning, not an error.
 """
 
-from __future__ import annotations
-
 import os
 
 from raftbook.basics.listening import addresses_to_listen_on

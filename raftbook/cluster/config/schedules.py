@@ -1,7 +1,5 @@
 """Schedules in TOML: the tables `[[schedules]]`, and the file of `raftbook instrument schedule`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from datetime import date

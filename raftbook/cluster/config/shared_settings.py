@@ -1,7 +1,5 @@
 """Lists the settings that must be equal on all nodes. replication/network/settings.py compares them."""
 
-from __future__ import annotations
-
 import hmac
 from pathlib import Path
 from typing import Final

@@ -3,21 +3,17 @@
 It knows no particular table: each field declares its own type, bounds and example.
 """
 
-from __future__ import annotations
-
 import difflib
 import tomllib
 from collections.abc import Mapping, Sequence
 from datetime import date
 from enum import StrEnum
-from typing import Annotated, NamedTuple, TypeVar, get_args, get_origin
+from typing import Annotated, NamedTuple, get_args, get_origin
 
 import msgspec
 from msgspec import NODEFAULT, Struct
 
 from raftbook.errors import ConfigError
-
-StructT = TypeVar("StructT", bound=Struct)
 
 
 class Table(NamedTuple):
@@ -48,7 +44,7 @@ class Document(NamedTuple):
     is_dict: bool
     """Whether the tables came from a Python dict. Advice in error messages then uses Python syntax, not TOML."""
 
-    def table(self, name: str, struct: type[StructT]) -> tuple[StructT, Table]:
+    def table[StructT: Struct](self, name: str, struct: type[StructT]) -> tuple[StructT, Table]:
         """Converts the table [name], which may be absent, to `struct`. Raises ConfigError for a bad key or value."""
         values = self.tables.get(name, {})
         if not isinstance(values, dict):
@@ -60,7 +56,7 @@ class Document(NamedTuple):
         table = Table(self.file, name if self.is_dict else f"[{name}]", merged, given, self.is_dict)
         return _convert(table, struct), table
 
-    def list_of_tables(self, name: str, struct: type[StructT]) -> list[tuple[StructT, Table]]:
+    def list_of_tables[StructT: Struct](self, name: str, struct: type[StructT]) -> list[tuple[StructT, Table]]:
         return [(_convert(table, struct), table) for table in self.rows(name)]
 
     def rows(self, name: str) -> list[Table]:

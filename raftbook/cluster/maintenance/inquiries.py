@@ -1,7 +1,5 @@
 """Probes peer addresses for running nodes. `node recover`, `restore` and `backup` do this before they write."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

@@ -1,12 +1,10 @@
 """Creates the invitation and the certificate for a node that joins the cluster."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -17,9 +15,9 @@ from raftbook.cluster.config.cluster_file import FOUNDING, dumps
 from raftbook.cluster.node.known_nodes import KnownNodes
 from raftbook.errors import CertificateError
 from raftbook.security.client_addresses import is_loopback
-
-if TYPE_CHECKING:
-    from raftbook.security.certificates import Issued
+lazy from raftbook.security import certificates
+lazy from raftbook.security.certificate_files import read_authority
+lazy from raftbook.security.certificates import Issued
 
 MOST_HOSTS: Final = 8
 """The most extra host names that a joining node may have in its certificate."""
@@ -73,8 +71,6 @@ def _shared(config: Config, nodes: KnownNodes) -> Config:
 
 def authority_of(security: SecurityConfig) -> Issued:
     """Loads the CA's certificate and private key. Raises CertificateError if a file cannot be used."""
-    from raftbook.security.certificate_files import read_authority  # noqa: PLC0415 (a node without TLS starts sooner)
-
     assert security.ca_file is not None
     assert security.ca_key_file is not None
     remedy = "correct ca_key_file in [security], or remove it; under systemd, install the drop-in deploy/ca-key.conf"
@@ -88,8 +84,6 @@ def hosts_for(node_id: str, api_host: str, further: Sequence[str]) -> list[str]:
     its certificate, so such a host would let this node impersonate another. The log does not record further hosts, so
     the name is refused even if no node has that id yet.
     """
-    from raftbook.security import certificates  # noqa: PLC0415 (as in authority_of)
-
     own = [*(certificates.LOOPBACK_HOSTS if is_loopback(api_host) else ()), api_host]
     if len(further) > MOST_HOSTS:
         raise CertificateError(f"{len(further)} further hosts are too many; give at most {MOST_HOSTS}")
@@ -108,8 +102,6 @@ def certificate_for(config: Config, nodes: KnownNodes, node_id: str, request: st
 
     Raises CertificateError if the request is not valid, the CA cannot be read, or the node could impersonate another.
     """
-    from raftbook.security import certificates  # noqa: PLC0415 (as in authority_of)
-
     hosts = {node.node_id: parse_address(node.api_address).host.lower() for node in nodes.members}
     host = hosts.pop(node_id)
     if host in hosts or node_id in hosts.values():

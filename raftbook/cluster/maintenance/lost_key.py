@@ -3,8 +3,6 @@
 This needs no API key, since the user who runs a node can write to its log anyway. No client protocol offers it.
 """
 
-from __future__ import annotations
-
 import glob
 from contextlib import closing
 from pathlib import Path

@@ -4,8 +4,6 @@ Under systemd, only root can reach that folder, so root runs the node's rebuild,
 could replace any part of the folder's path meanwhile. So the path is resolved once, before root begins.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

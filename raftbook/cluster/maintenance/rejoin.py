@@ -5,8 +5,6 @@ the leader. It votes again once it has every entry that its lost disk may have h
 a majority of all nodes must run without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import StrEnum
 from typing import Final

@@ -1,7 +1,5 @@
 """Repairs of a stopped node: `node rebuild` sets its files aside, and `node recover` makes it the only voter."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import closing

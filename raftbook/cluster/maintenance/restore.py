@@ -5,8 +5,6 @@ Either way, the cluster gets a new id, so it never mixes with the one that was b
 The folder contains the file `restore.unfinished` until the last write is done. No node starts while it exists.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from collections.abc import Mapping

@@ -12,8 +12,6 @@ Each clock is stored as its offset (distance) from this member's monotonic clock
 silent, and stays right when this member's own wall clock jumps.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.cluster.replication.membership import Voters

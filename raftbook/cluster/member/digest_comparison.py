@@ -9,8 +9,6 @@ to a majority that agrees. If fewer differ, they may be the wrong ones, and they
 that differ while the others are away keep running until a third one reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -12,8 +12,6 @@ A node that has the only copy of past trades refuses new orders earlier, and sti
 All nodes keep serving reads. Disconnected nodes are not counted, so a lost quorum is never blamed on disk space.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

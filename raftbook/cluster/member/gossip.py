@@ -8,8 +8,6 @@ leads to the leader. After another `REPEAT_AFTER_S` they are sent again, since t
 Merging is idempotent, so sending too often only costs bandwidth.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final
 

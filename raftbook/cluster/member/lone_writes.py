@@ -16,8 +16,6 @@ While all batches are small, the thread preallocates the log file with zeros (`W
 batches would use the zeros up at once, so that every byte would be written twice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

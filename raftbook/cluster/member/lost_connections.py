@@ -1,7 +1,5 @@
 """Finds FIX connections whose node has restarted or gone silent, so that the leader can log them off."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

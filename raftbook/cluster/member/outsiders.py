@@ -21,8 +21,6 @@ The messages in the last two rows are still exchanged. A member may have missed 
 them when it follows that node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 

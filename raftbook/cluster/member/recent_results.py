@@ -4,8 +4,6 @@ After a restart, the node does not execute these entries again. With the stored 
 subscribers, lagging instances, and clients that ask for a report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Applies committed log entries and snapshots to this node's copy of the replicated state."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The limits and the founding commands of a member."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftbook.cluster.intake import IntakeLimits

@@ -1,7 +1,5 @@
 """Opens a node's data folder, and recovers its log and its state from the files."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from pathlib import Path

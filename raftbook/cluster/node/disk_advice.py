@@ -1,7 +1,5 @@
 """Advises the operator of a full disk how much space to free, and whether a lower history limit would do it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.cluster.member.free_space import FreeSpace

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Writes a node's diagnostic log lines about leaders, clocks and submissions. This is not the Raft log."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime

@@ -6,8 +6,6 @@ reports also resume in the second iteration (`asyncio.wait` uses up the first), 
 run. While no listener is interested, nothing is scheduled.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Finds the first copy of a stamped command in a node's recent results, so that a duplicate gets the same report."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import final
 

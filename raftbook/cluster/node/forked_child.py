@@ -1,7 +1,5 @@
 """Runs long work in a forked child. The child sees the state as it was at the fork, while the node keeps running."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import gc

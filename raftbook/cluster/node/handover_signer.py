@@ -9,8 +9,6 @@ and no node signs a handover that replaces a key which its voter has never annou
 the chain.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ The event loop only collects the events' bytes. It sends them four times a secon
 kept until the process confirms them, and are sent again if the process restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import os
@@ -15,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from itertools import islice
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 from structlog import get_logger
@@ -68,7 +66,6 @@ from raftbook.vocabulary.execution import EntryResult
 from raftbook.vocabulary.types import NO_ORIGIN
 
 _log = get_logger()
-_AnswerT = TypeVar("_AnswerT")
 
 _SEND_S: Final = 0.25
 _SEND_BYTES: Final = 1 << 20
@@ -292,7 +289,7 @@ class HistoryClient:
 
     # Querying the history process, and answering its requests.
 
-    async def ask(self, query: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:
+    async def ask[AnswerT](self, query: Query, kind: type[AnswerT], *, timeout_s: float) -> AnswerT:
         """Send a query to the history, and return its answer as `kind`. It covers all applied entries that it needs.
 
         Raises NotReadyError if no answer comes within `timeout_s`, for example while the history catches up. The

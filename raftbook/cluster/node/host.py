@@ -3,8 +3,6 @@
 The disk, the transport and the event loop are passed separately.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable

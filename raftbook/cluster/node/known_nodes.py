@@ -7,8 +7,6 @@ A peer is dialled both at its address in the log and at the one in the configura
 at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Fills gaps in the history by replaying the node's own log in a child process (offline/history_pages.py)."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable

@@ -5,8 +5,6 @@ It writes one batch at a time. Records that arrive meanwhile form the next batch
 grow with load.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading

@@ -8,8 +8,6 @@ An idle node sleeps until the member has something due. Only a busy node runs it
 (pulse.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

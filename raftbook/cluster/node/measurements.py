@@ -4,8 +4,6 @@
 Names and units: https://prometheus.io/docs/practices/naming/. Only the event loop uses them, so there are no locks.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate

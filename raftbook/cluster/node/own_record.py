@@ -1,7 +1,5 @@
 """Keeps this node's record in the log up to date: its addresses and its signing key."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

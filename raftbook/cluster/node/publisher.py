@@ -5,8 +5,6 @@ Everything runs on the node's event loop, and memory is bounded. The newest `rep
 up to a whole run (one origin's consecutive commands in an entry). There are no more waiters than open requests.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import OrderedDict, deque

@@ -4,8 +4,6 @@
 During a stall, the node answers nothing and sends no heartbeat.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

@@ -1,7 +1,5 @@
 """Asks the peers' indexes of references, answers their queries, and fills this node's holes from them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Frees old states in small steps after a peer's snapshot has replaced them, so that the node does not pause."""
 
-from __future__ import annotations
-
 import sys
 from typing import Final
 

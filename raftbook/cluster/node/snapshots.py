@@ -7,8 +7,6 @@ majority had the same state, and the history has stored all earlier events. But 
 lagging followers can still get its entries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

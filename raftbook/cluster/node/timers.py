@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Timers on a node's event loop. Each measures how late it fires, and none fires after `stop`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final

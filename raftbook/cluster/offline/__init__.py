@@ -14,8 +14,6 @@ the node writes meanwhile (node_folder.py).
 `known_committed_index`, so a replay of these shows only what this log holds.
 """
 
-from __future__ import annotations
-
 from raftbook.cluster.offline.audit import Audit, Movement, audit_to_json, movement_to_json
 from raftbook.cluster.offline.log_entry import DecodedEntry, EntryKind, LogEntry, Replay
 from raftbook.cluster.offline.node_folder import find_node_folder

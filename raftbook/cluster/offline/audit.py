@@ -9,13 +9,12 @@ compares them with the exchange's balances. It checks these invariants:
 - No accepted order is ended for insufficient funds.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from raftbook.engine import Exchange
 from raftbook.formats.json import Json, decimal_text, record_to_json
 from raftbook.records.balance_changes import Change, changes_by
 from raftbook.records.history.money.movements import (
@@ -26,6 +25,7 @@ from raftbook.records.history.money.movements import (
 from raftbook.records.history.money.terms import money_terms
 from raftbook.vocabulary.events import (
     AssetEvent,
+    Event,
     FillCorrection,
     MovementEvent,
     OrderEvent,
@@ -34,13 +34,9 @@ from raftbook.vocabulary.events import (
     Trade,
     TransferEvent,
 )
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.records import AssetRecord
 from raftbook.vocabulary.types import DEBTS_LEVEL, Cause, EventKind, Reason, Side, TransferType
-
-if TYPE_CHECKING:
-    from raftbook.engine import Exchange
-    from raftbook.vocabulary.events import Event
-    from raftbook.vocabulary.execution import Execution
-    from raftbook.vocabulary.records import AssetRecord
 
 
 class Movement(NamedTuple):

@@ -1,7 +1,5 @@
 """Checks which references of payments a backup holds, in its index of references and in its history."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections import deque
 from contextlib import closing, suppress

@@ -3,8 +3,6 @@
 The node sends `Missing` requests over a socket. The process answers each with `Items`, or with an error text.
 """
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_right
 from contextlib import suppress

@@ -1,11 +1,9 @@
 """Decodes stored log entries, and replays them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from raftbook.cluster.replication.journal import REGULAR_COMMAND
 from raftbook.cluster.replication.membership import Voters, decode_voters
@@ -14,10 +12,8 @@ from raftbook.errors import ProtocolError
 from raftbook.vocabulary import decode_entry
 from raftbook.vocabulary.commands import Run, Tick
 from raftbook.vocabulary.types import NO_ORIGIN
-
-if TYPE_CHECKING:
-    from raftbook.state_machine import StateMachine
-    from raftbook.vocabulary.execution import Execution
+lazy from raftbook.state_machine import StateMachine
+lazy from raftbook.vocabulary.execution import Execution
 
 
 class EntryKind(StrEnum):

@@ -1,7 +1,5 @@
 """Finds the folder of a node, and reads its files, even while the node writes them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable

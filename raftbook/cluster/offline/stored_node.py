@@ -1,7 +1,5 @@
 """Reads a node's log and snapshots as they are at one moment, reports their damage, and replays them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass

@@ -1,23 +1,18 @@
 """Entries, replayed states and a whole folder as JSON objects, ready for `formats.json.dumps`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from raftbook.formats.json import Json, command_to_json, event_to_json
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import SESSION_COMMANDS, Command, LoggedCommand
+from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import NO_ORIGIN
-
-if TYPE_CHECKING:
-    from raftbook.cluster.offline.log_entry import LogEntry, Replay
-    from raftbook.cluster.offline.stored_node import StoredNode
-    from raftbook.vocabulary.execution import Execution
-    from raftbook.vocabulary.records import Instrument
+lazy from raftbook.cluster.offline.log_entry import LogEntry, Replay
+lazy from raftbook.cluster.offline.stored_node import StoredNode
 
 
 def entry_to_json(entry: LogEntry) -> Json:

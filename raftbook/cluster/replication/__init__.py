@@ -24,5 +24,3 @@
 
 PYSYNCOBJ.md says why so little of PySyncObj is used as it stands.
 """
-
-from __future__ import annotations

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Applies committed entries to the replicated state, for a limited time in each call."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

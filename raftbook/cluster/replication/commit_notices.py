@@ -5,8 +5,6 @@ Every append carries the commit index. So under load, a notice is delayed briefl
 meanwhile. It is not delayed if a client of that follower waits for the entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -19,8 +19,6 @@ Founders with empty disks *found* (bootstrap) a cluster once a majority of them 
 the members of an existing cluster would need to connect to them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 from typing import Final

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The voters according to this member's log, the observers, and which of them are connected."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from raftbook.cluster.replication.journal import Journal

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The follower's role: it accepts a leader's entries and snapshots, once guard.py has checked them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from raftbook.cluster.replication.electorate import Electorate

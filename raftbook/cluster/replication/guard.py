@@ -20,8 +20,6 @@ Rules that this file owns:
 - Raft never lets a leader lack a committed entry, or write two entries at one index. Either is a `Conflict`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

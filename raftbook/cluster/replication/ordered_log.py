@@ -3,8 +3,6 @@
 Nothing outside `replication` knows which consensus library it uses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple, Protocol
 

@@ -5,8 +5,6 @@ Acknowledgements, votes and requests for votes are promises that a member must k
 waits until the write-ahead log is durable up to the position that it had when the message was created.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from raftbook.cluster.replication.network.messages import AppendReply, Message, PeerTransport

@@ -5,8 +5,6 @@ The wrapper gives the core's state plain names. Only this file and syncobj.py us
 it, and PYSYNCOBJ.md says which parts of the library are replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

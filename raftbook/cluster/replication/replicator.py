@@ -20,8 +20,6 @@ An acknowledgement counts towards a commit only as far as the leader's own log i
 write at the same time, and yet what is committed is on the disks of a majority, the leader's among them.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -14,8 +14,6 @@ learned of the commands, so that its own clients do not go first. No other node'
 large to be in flight at once, the origins alternate, as under any flood.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from typing import Final, NamedTuple

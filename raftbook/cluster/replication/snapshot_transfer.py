@@ -9,8 +9,6 @@ transfer with only the next unconfirmed byte, which does not flood a slow link. 
 reply confirms exactly that byte, the chunks sent before the probe were dropped, and the leader resends them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Notices a disk that hangs. A member with such a disk must not lead, since a commit needs the leader's own disk."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog

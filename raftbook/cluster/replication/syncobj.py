@@ -10,8 +10,6 @@ overriding the private methods that lead to them. raft_core.py wraps the rest in
 The private names hold for one version only: `check_version` refuses any other.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache

@@ -4,8 +4,6 @@
 elections.py explains the rules: pre-votes, leader stickiness, and the standing of a member with an empty disk.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

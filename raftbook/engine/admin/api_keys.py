@@ -5,8 +5,6 @@ The exchange keeps the keys, so that all nodes have the same ones, but does not 
 a request checks who signed it, and what the key allows (service/keys.py).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from raftbook.vocabulary.codes import KEY_CREATED, KEY_REVOKED

@@ -4,8 +4,6 @@
 Both switches cancel all orders of an account, in every instrument and whatever its trading status.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from raftbook.engine.trading.mass_endings import cancel_groups

@@ -4,8 +4,6 @@
 The exchange keeps the nodes, so that all of them know each other, but no rule of matching uses them.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 

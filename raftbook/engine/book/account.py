@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """An account: its balances, and its live orders in groups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, final
 

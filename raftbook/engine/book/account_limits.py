@@ -6,8 +6,6 @@ and an account's live orders are limited. But iceberg refreshes (later peaks) an
 without a request. They are charged to the account's *allowance*, a budget that refills with log time.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.amounts import Refusal

@@ -15,8 +15,6 @@ One busy account can flush that queue in minutes. So from level 9 on, an order t
 day, if it is among the latest of its account (rule 78).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from typing import TYPE_CHECKING, Final, cast, final
 

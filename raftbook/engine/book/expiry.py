@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """An index of live orders by their expiry in log time."""
 
-from __future__ import annotations
-
 from heapq import merge
 from itertools import islice
 from operator import attrgetter

@@ -5,8 +5,6 @@ So the tree finds the level at which the cumulative quantity reaches a given val
 it. Branches are split when they are full, and dropped when they are empty. They are never merged.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 if TYPE_CHECKING:

@@ -4,8 +4,6 @@
 Prices and quantities are integers in the instrument's units. NONE marks a missing value.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, write_i16_be, write_i32_be

@@ -20,8 +20,6 @@ rank is at most r.
 | the level that a quantity reaches   | O(log levels) (level_tree.py)                          |
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The queue of the orders at one price."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Records what the market sees: the changes of a book's queues for the feeds, and the tape (rule 55)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, write_i16_be, write_i64_le

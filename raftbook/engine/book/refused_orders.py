@@ -39,8 +39,6 @@ accepted once the existing order has ended. So this refusal is remembered.
 O(1) to find, O(log remembered) to remember and to forget. Without refused orders it costs nothing.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import TYPE_CHECKING, Protocol
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Every order that the exchange knows, by order id, and the live ones by account. Each order costs O(1)."""
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import TYPE_CHECKING, Final, final
 

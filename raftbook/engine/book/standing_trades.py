@@ -5,8 +5,6 @@ Unlike `OrderBook.trades`, they are stored in `Exchange.to_snapshot`, and are al
 `Exchange.limit`.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import TYPE_CHECKING, Final, final
 

@@ -6,8 +6,6 @@ stalls a node for a tenth of a second. So a SteadyDict consists of parts, and st
 PART items. A lookup may try every part. There are at most two parts per PART items of its peak size.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import TYPE_CHECKING, Final, final
 

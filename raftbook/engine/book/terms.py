@@ -4,8 +4,6 @@
 Prices and quantities are integers in the instrument's units. NONE marks a missing value.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final
 

@@ -9,8 +9,6 @@ Prices are negated for buys. So on both sides the best price is the highest, and
 falls to its trigger price, here called its limit.
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, final
 

@@ -5,8 +5,6 @@ History is never rewritten. Each command produces a plan: a record, and movement
 or not at all. Making a plan changes nothing, so a dry run shows exactly what the command would do.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.engine.book.closed_orders import KEPT_IN_ALL

@@ -6,8 +6,6 @@ know the new last price. Therefore each correction names the trade before the co
 that link. Following the links finds the last standing trade, in whatever order the corrections arrive.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import TYPE_CHECKING
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The invariants of sessions. A failure is an AssertionError that names the invariant."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from raftbook.engine.book.order import Order

@@ -6,8 +6,6 @@ with them, but are not in the log. The node logs a *mark* before it switches bet
 messages. So every node knows which report had which number.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import deque
 from typing import TYPE_CHECKING, final

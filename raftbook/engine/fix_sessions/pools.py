@@ -9,8 +9,6 @@ Three kinds of reports have a pool each, so that no kind can evict another:
   client must reset the session, so all its reports are spare.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.vocabulary.types import SECOND_NS

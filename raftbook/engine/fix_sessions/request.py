@@ -4,8 +4,6 @@
 8f 01 18 66  session_id connection next_incoming command name  symbol … canceled_before
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.vocabulary.cbor import BYTES, HEAD_SIZES, NULL, TEXT, UNSIGNED, head_at, size_of_string

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Sessions in a snapshot. vocabulary/snapshot_rows.py declares the shape, and invariants.py checks what is restored."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from raftbook.engine.book.order import Order

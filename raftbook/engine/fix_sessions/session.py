@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """One FIX session: its connection, its incoming sequence number, and the names of its orders."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple, final
 

@@ -5,8 +5,6 @@ A command names the connection that it is for. If the session has a newer connec
 fences off a node that was frozen or partitioned, and old commands that were still in an intake.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.order import Order

@@ -5,8 +5,6 @@ While there is a session, the EventWriter notifies this table of each event abou
 at once, because a report shows the order's state at that moment. A trading session and the drop copies share the bytes.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter

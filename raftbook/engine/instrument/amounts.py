@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Basics for all checks: balances, fees, 64-bit range checks, decimal formatting, and refusals."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from raftbook.vocabulary.types import (

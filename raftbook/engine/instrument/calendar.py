@@ -8,8 +8,6 @@ If the phases pass midnight, the calendar shifts local time back, so that the fi
 trading day is one day of local time.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, Final, final
 

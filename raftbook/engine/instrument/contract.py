@@ -6,8 +6,6 @@ width less the price. Amounts are in units of the quote asset. A position keeps 
 order and a trade cost O(1).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, Final, final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The data of an instrument that its orders need: units, assets and fees."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter

@@ -6,8 +6,6 @@ withdrawals. Together with all credit limits and debts, this sum fits 64 bits. S
 need no overflow check.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Balance, Refusal, decimal_text

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Holds: money that stays its owner's, but is set aside until it is captured, released or expires (rules 84, 87)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Balance, Refusal

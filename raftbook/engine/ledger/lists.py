@@ -5,8 +5,6 @@ The legs first change only balances, and a refused list takes that back. Holds, 
 legs have passed.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.instrument.amounts import Refusal

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The rules for references below level 9 (rule 22). Refusals share the table, and no young reference is forgotten."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.vocabulary.types import TRANSFERS_KEPT_NS

@@ -6,8 +6,6 @@ exchange keeps only the newest references. For older ones, the node that takes a
 writes the result into the command. A command whose search does not cover all that was forgotten is refused.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Deposits, withdrawals and transfers (rules 22 and 85)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Retires the books of ended instruments, and archives them later (state/catalog.py). Neither emits an event."""
 
-from __future__ import annotations
-
 from heapq import heappop
 from typing import TYPE_CHECKING, Final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Settles contracts: `settle` fixes the price, and this entry and the following ones pay the holders."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text

@@ -5,8 +5,6 @@ A yes/no question has one plain contract, which stands for YES. The catalog keep
 field for.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Final
 

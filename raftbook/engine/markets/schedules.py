@@ -5,8 +5,6 @@ The next step of an instrument follows from its schedule, its status, its book a
 each step, and at the end of each entry that has touched the instrument. So snapshots do not store it.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 

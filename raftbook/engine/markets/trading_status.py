@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The commands that add an instrument, change its fees, limits or status, end its auction, or clear its book."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal, decimal_text

@@ -6,8 +6,6 @@ lookup. The next checks cover the list's shape, each of its orders, and the fund
 trading/endings.py and trading/triggers.py run the list once it is accepted.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from librt.strings import BytesWriter

@@ -19,8 +19,6 @@ remembered until its `not_after` has passed, so that no delayed copy is accepted
 Each function that carries out a command returns the order that it names.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.order import Order, later_peaks

@@ -8,8 +8,6 @@ A replace with an id is safe to repeat. Its order remembers a short hash of the 
 replaces take 256 bytes, however long their ids are.
 """
 
-from __future__ import annotations
-
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 

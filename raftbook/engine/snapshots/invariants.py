@@ -5,8 +5,6 @@ Each failure is an AssertionError that names the broken invariant. The checks ra
 assert statement, so that a snapshot is checked under `python -O` as well.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import TYPE_CHECKING
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The invariants of money: balances, what orders hold, and the positions and the collateral of contracts."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from raftbook.engine.instrument.contract import NO_EXPOSURE

@@ -4,8 +4,6 @@
 A venue may have millions of balances. So each is written as a plain list at once, and freed as soon as it is restored.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.listing import Fees

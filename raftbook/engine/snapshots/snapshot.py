@@ -11,8 +11,6 @@ snapshot without API keys has version 2, which older releases read too. From lev
 Restoring checks every field, and then the whole state against the invariants.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final, cast, final

@@ -10,8 +10,6 @@
 `find` unpacks an archived book, so commands and reads need not know the stage. archive.py moves books between stages.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from heapq import heappush
 from operator import itemgetter

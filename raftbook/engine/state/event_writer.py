@@ -6,8 +6,6 @@ sequence. Nothing else in the engine writes events. They are written as bytes (v
 chain covers these bytes, and readers decode them into objects or JSON on demand.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, cast, final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The feature level, which decides the rules of an exchange."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, final
 
 if TYPE_CHECKING:

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The assets, their totals, and the debts in them. Each account keeps its own balances."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, final
 
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord

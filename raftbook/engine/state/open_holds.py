@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The holds that have not ended."""
 
-from __future__ import annotations
-
 from typing import final
 
 from sortedcontainers import SortedList

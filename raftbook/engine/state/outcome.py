@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The result of a plain call of the exchange. Its events are decoded only when they are read."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from mypy_extensions import mypyc_attr

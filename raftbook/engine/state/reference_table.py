@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The references of payments that the exchange remembers, so that each counts once."""
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from itertools import chain
 from operator import attrgetter

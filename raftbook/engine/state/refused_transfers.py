@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The refused payments, from level 9 on. They have their own table, so they take no room from accepted ones."""
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from typing import Final, final
 

@@ -15,8 +15,6 @@ These forms are frozen. A longer new order has a tail (vocabulary/commands.py), 
 A price or quantity is a mantissa with the number of its decimals. Whatever is missing is NONE, or "" for a text.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.book.order import Order

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The table of senders. It lets each stamped command run once, in the order of its sender (SEMANTICS.md, "Stamps")."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import BytesWriter, read_i32_le, read_i64_le, write_i32_le, write_i64_le

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The replicated state, which all parts of the engine share."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections import deque
 from operator import attrgetter

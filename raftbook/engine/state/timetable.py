@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The work that is due without a command: each instrument's next scheduled step, and payouts of settled contracts."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 

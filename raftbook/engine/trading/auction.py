@@ -10,8 +10,6 @@ or below. As p rises, D falls and S rises, in steps. So the best prices form one
 binary search over the sums in the book's tree finds it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple, final
 
 from raftbook.engine.book.price_level import PriceLevel

@@ -5,8 +5,6 @@ At most one order of a list is in the book or being matched. So ending or loweri
 the caller is iterating over.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.listing import Leg

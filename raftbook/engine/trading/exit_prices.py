@@ -4,8 +4,6 @@
 An exit on the wrong side would sell at a loss as soon as the entry order is filled. So the list is refused first.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, final
 
 from raftbook.engine.book.order import trigger_of

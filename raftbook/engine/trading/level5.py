@@ -9,8 +9,6 @@ An order *is ending* if it has expired or was mass-canceled, but its event is no
 has due stops or exits that must wait for the next entry.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, final

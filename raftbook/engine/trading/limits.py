@@ -4,8 +4,6 @@
 Percentages are integers in hundredths of a percent, and every comparison is exact.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal

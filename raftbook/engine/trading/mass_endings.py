@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Ends many orders: those of an account, a session or an instrument, and those that expire."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.registry import MergedGroups

@@ -17,8 +17,6 @@ A market order never rests while trading, whatever its time in force: `gtc` mean
 reports its market orders as GTC, and they behave so). In an auction nothing trades, and every order waits.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.account_limits import LOOKS_OF_A_PEAK

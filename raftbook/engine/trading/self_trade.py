@@ -6,8 +6,6 @@ and Binance (`cancel_newest` is their "expire taker", `cancel_oldest` their "exp
 `decrement_and_cancel`.
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING, Final
 

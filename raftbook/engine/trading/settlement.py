@@ -8,8 +8,6 @@ Every amount is in units of its asset. `add_instrument` ensures that a lot, and 
 those units.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.instrument.amounts import Refusal, decimal_text, fee_on

@@ -7,8 +7,6 @@ arrival. Each queued order is then matched completely, in turn, as if it had jus
 trades trigger join the back of the queue.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING

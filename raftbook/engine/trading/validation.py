@@ -18,8 +18,6 @@ the behavior, since the first that fails names the reason:
 order_commands.py has the checks before these, and the limits of the account after them.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.order import trigger_of

@@ -1,7 +1,5 @@
 """Measures how a venue's costs grow with age: a power market after its first month, and after years."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

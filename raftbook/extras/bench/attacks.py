@@ -7,13 +7,13 @@ A function's return type gives the kind of attack. A `Growing` attack does somet
 always times the same few commands, whose cost must not depend on `size`. The docstrings are printed as descriptions.
 """
 
-from __future__ import annotations
-
 import gc
 import inspect
+from annotationlib import Format, get_annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, NamedTuple, TypeAlias
+from inspect import isfunction
+from typing import Any, Final, NamedTuple
 
 from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.engine import (
@@ -90,8 +90,8 @@ class Attack(NamedTuple):
     closed_orders_kept: int = 10_000
 
 
-Growing: TypeAlias = Attack
-Flat: TypeAlias = Attack
+type Growing = Attack
+type Flat = Attack
 
 
 class Ground:
@@ -499,10 +499,14 @@ def one_id_goes_through_generations(size: int = 10_000) -> Flat:
     return Attack([RaiseLevel(4), *before], each(again), {"order_accepted": FEW}, closed_orders_kept=size)
 
 
+def _returned_by(function: object) -> object:
+    return get_annotations(function, format=Format.STRING).get("return")
+
+
 def _returning(kind: str) -> dict[Callable[[int], Attack], int]:
     """Maps each attack function whose return type is `kind` to its default size."""
-    functions = [one for one in globals().values() if getattr(one, "__annotations__", {}).get("return") == kind]
-    return {attack: attack.__defaults__[0] for attack in functions}
+    functions = [one for one in globals().values() if isfunction(one) and _returned_by(one) == kind]
+    return {attack: (attack.__defaults__ or ())[0] for attack in functions}
 
 
 GROWING: Final = _returning("Growing")

@@ -1,7 +1,5 @@
 """Measures what Binance's API costs the leader, by sending the same orders over it and over /v1 in turn."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.bench.kit.load import Load, Result, accounts_of, cost_beside_v1, run_round

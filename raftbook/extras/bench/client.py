@@ -1,7 +1,5 @@
 """Measures the Python client's own cost per order, for each way of sending."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence

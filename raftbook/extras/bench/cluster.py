@@ -1,7 +1,5 @@
 """Benchmarks a three-node cluster. For comparison, sends the same orders as bytes to etcd and unmodified PySyncObj."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

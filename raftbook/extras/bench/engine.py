@@ -1,7 +1,5 @@
 """Benchmarks the matching engine alone: one process, no network, no disk."""
 
-from __future__ import annotations
-
 import os
 import sys
 import time
@@ -344,7 +342,7 @@ class PlainCalls:
 
 def import_matching_engine() -> Any:
     try:
-        import matching_engine.engine  # type: ignore[import-not-found,unused-ignore]
+        import matching_engine.engine  # type: ignore[import-not-found,unused-ignore]  # noqa: PLC0415 (it is optional)
     except ImportError as error:
         detail = "matching-engine is not installed; run: pip install matching-engine==0.1.1"
         raise BenchmarkFailedError(detail) from error

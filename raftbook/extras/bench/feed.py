@@ -1,7 +1,5 @@
 """Measures completeness and delay of the feed for a thousand subscribers at one node, while orders come in."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import resource

@@ -1,7 +1,5 @@
 """Measures what a FIX session costs, by sending the same orders over FIX and as JSON over /v1/stream in turn."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.bench.kit.load import Load, Result, cost_beside_v1, run_round

@@ -1,7 +1,5 @@
 """Benchmarks `raftbook history follow`, which copies trades to a database: its speed, lag and cost to the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -61,7 +59,7 @@ def _database(bench: Bench) -> Iterator[tuple[list[str], Ask]]:
         arguments, connection, no_table = [str(file)], sqlite3.connect(file), sqlite3.OperationalError
     else:
         try:
-            import psycopg
+            import psycopg  # noqa: PLC0415 (it is optional)
         except ImportError as error:
             raise BenchmarkFailedError('--database needs another package: pip install "psycopg[binary]"') from error
         schema = f"raftbook_bench_{uuid.uuid4().hex}"

@@ -1,7 +1,5 @@
 """Measures a node's history database: the disk space of many trades, and the time of queries about them."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections.abc import Callable, Iterator

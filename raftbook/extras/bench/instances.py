@@ -1,7 +1,5 @@
 """Benchmarks instances: servers that a participant runs locally. Does one keep up, and what do 100 cost a node?"""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

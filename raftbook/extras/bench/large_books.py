@@ -1,7 +1,5 @@
 """Measures how operation costs grow with the book, and how long garbage collection pauses a node with a large book."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """Measures how one client's large requests, and the operator's mass events, delay another client's small requests."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Measures participants who use the Python client: their order rate, and how soon all their books show an order."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """Measures recovery times: after the loss of a leader, after restarts, and for a node that must catch up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Runs the benchmarks that a call of `raftbook bench` selects, in order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftbook.extras.bench import fix, following, neighbours

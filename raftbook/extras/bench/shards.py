@@ -4,8 +4,6 @@ The first shard has both symbols and the second has one of them, so the same ord
 It measures CPU time and not throughput, so the result holds on a machine that is too small for six nodes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

@@ -4,8 +4,6 @@ An `executionReport` shows the whole order, with details such as when it was acc
 little for that, so each subscription keeps its own copy of the account's open orders and order lists.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Routes the requests of this API to its HTTP and WebSocket handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

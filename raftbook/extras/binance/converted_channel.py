@@ -1,7 +1,5 @@
 """Wraps a subscription channel to convert its messages before sending, for example to microsecond times."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, NoReturn, cast
 

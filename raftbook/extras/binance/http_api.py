@@ -5,8 +5,6 @@ Parameters come from the query string and from a form-encoded body. The Content-
 clients send a wrong one, or send one without a body.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import Final

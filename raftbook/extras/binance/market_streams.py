@@ -4,8 +4,6 @@
 depth streams begin with the next event. The other streams begin with the current state.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """Serves the market stream WebSockets /ws and /stream, and parses stream names."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Mapping

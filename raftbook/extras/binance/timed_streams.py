@@ -1,7 +1,5 @@
 """The market streams whose events are made each second: tickers, prices and candles."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import islice

@@ -1,7 +1,5 @@
 """Connections on which clients send JSON messages: requests to /ws-api, and subscriptions to market streams."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Sequence
 from functools import partial

@@ -3,8 +3,6 @@
 A connection can log on with an API key, so that later requests need no signature. It can also subscribe to accounts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial

@@ -6,8 +6,6 @@ which starts in the next loop iteration. Requests must start in order, so while 
 task too. Either way, all commands of a connection go through one queue.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Coroutine, Sequence

@@ -1,7 +1,5 @@
 """Builds a printable HTML sheet with a card per person: a link to the trading page, and its QR code."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from html import escape
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the roster columns that identify a person (name, e-mail address, id), by their headers and values."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The endpoint that parses a roster for the operator's page."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Final

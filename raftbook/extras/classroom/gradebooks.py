@@ -1,7 +1,5 @@
 """Recognises the rows of a roster that are not people: totals, and what learning platforms add to their gradebooks."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

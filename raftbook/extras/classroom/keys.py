@@ -4,8 +4,6 @@ The id of a key is random. Its secret is the HMAC of that id with the administra
 stored: the same administrator gets the same secrets again, even after an interrupted import.
 """
 
-from __future__ import annotations
-
 import hmac
 import secrets
 from collections.abc import Iterable, Mapping

@@ -1,17 +1,15 @@
 """Decides whether each person's account is a pseudonym or shows the name, and that nobody gets two. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.classroom.people import Person, ReadRoster, Roster, refuse_faults
 from raftbook.extras.classroom.pseudonyms import PSEUDONYM, Secret
 
-Naming: TypeAlias = Literal["names", "pseudonyms"] | None
+type Naming = Literal["names", "pseudonyms"] | None
 """By default, accounts that are made from names are pseudonyms, and a column `account` is used as written."""
 
 

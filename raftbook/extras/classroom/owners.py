@@ -5,8 +5,6 @@ uses them to distinguish the same person from another who asks for the same acco
 keyed with a secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable

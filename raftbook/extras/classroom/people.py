@@ -1,7 +1,5 @@
 """The people of a roster, and the checks of their accounts and deposits against the exchange."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from hashlib import sha256

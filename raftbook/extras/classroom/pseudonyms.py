@@ -5,8 +5,6 @@ admin key, which never reaches a node. Nothing needs to be stored: the same rost
 pseudonyms.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Reads a roster in a child process. A small workbook can expand to fill all memory, which must not kill a node."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -9,6 +7,7 @@ import sys
 from contextlib import suppress
 from functools import partial
 from typing import Annotated, Final
+lazy import resource
 
 import msgspec
 
@@ -18,6 +17,7 @@ from raftbook.errors import InvalidCommandError
 from raftbook.extras.classroom.naming import Naming, read_group
 from raftbook.extras.classroom.people import Roster
 from raftbook.extras.classroom.pseudonyms import GivenHashes
+lazy from raftbook.extras.classroom.roster import read_roster
 
 _TIMEOUT_S: Final = 30
 _MEMORY_BYTES: Final = 1 << 30
@@ -79,10 +79,6 @@ async def read_roster_apart(given: RosterFile, assets: dict[str, int], imported:
 
 
 def main() -> None:
-    import resource  # noqa: PLC0415 (`in_memory` imports this file on Windows too)
-
-    from raftbook.extras.classroom.roster import read_roster  # noqa: PLC0415 (only the child parses files)
-
     yield_to_parent()
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     with suppress(ValueError):  # The limit is already lower, or the system does not support it.

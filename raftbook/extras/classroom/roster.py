@@ -4,8 +4,6 @@ An account name derives from the person's own row, so other rows can come and go
 it is paid once. Reading other columns changes the account names, so they are checked against earlier imports.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import Counter, defaultdict
@@ -82,6 +80,7 @@ from raftbook.formats.json.typed.typed_numbers import (
 )
 from raftbook.formats.json.typed.units import Goods, check_money, fits, is_currency, split_name
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN, MAX_INTEGER, MOST_KEYS
+lazy from raftbook.extras.files.orders.workbooks import sheet_of_workbook
 
 _FIELDS: Final = "name, first, last, email, id, account and the assets"
 _MONEY: Final = frozenset({"amount", "balance", "capital", "cash", "deposit", "funds", "money", "start", "starting"})
@@ -142,8 +141,6 @@ def read_roster(
     named = parse(columns)
     data = whole(Unpacker().feed(data, is_last=True))
     if may_be_workbook(data):
-        from raftbook.extras.files.orders.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
-
         found = sheet_of_workbook(data, notes, sheet or partial(_sheet_with_people, named=named))
     elif sheet is not None:
         raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out the name of the sheet")

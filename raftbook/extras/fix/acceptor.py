@@ -1,7 +1,5 @@
 """The FIX acceptor. It listens while the node is ready, and authenticates each Logon."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Runs a FIX session on a socket. protocol/session.py makes all decisions."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Serves a FIX market data session from the node's subscriptions to books, trades and instrument status."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Connects a trading or drop copy session to the node. The logic is in protocol/logged.py."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from math import inf

@@ -1,7 +1,5 @@
 """One adapter for each protocol. They send the test traders' commands and record the results in a `Ledger`."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Any, ClassVar, Final, Self

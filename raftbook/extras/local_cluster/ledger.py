@@ -1,7 +1,5 @@
 """Records which commands the test traders sent to which node, and the responses. log_check.py checks the record."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterable, Mapping

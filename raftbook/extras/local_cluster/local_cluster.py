@@ -9,8 +9,6 @@
 Every node has its own folder, log file and copy of the configuration. Closing the cluster ends all its processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -21,7 +19,7 @@ import sys
 import time
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias, TypeVar
+from typing import Any, Final, Self
 
 import httpx2
 import msgspec
@@ -44,8 +42,7 @@ from raftbook.security.tls import client_context
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
 from raftbook.vocabulary.types import Number
 
-Found = TypeVar("Found")
-Statuses: TypeAlias = dict[str, dict[str, Any] | None]
+type Statuses = dict[str, dict[str, Any] | None]
 """Each node's status by node id; None if the node does not answer."""
 
 PROJECT_FOLDER: Final = Path(__file__).resolve().parents[3]
@@ -356,9 +353,9 @@ class LocalCluster:
 
         return await self.wait_until(equal, deadline_s=deadline_s, awaited="equal indexes and digests on all nodes")
 
-    async def wait_until(
-        self, condition: Callable[[Statuses], Found | None], *, deadline_s: float, awaited: str
-    ) -> Found:
+    async def wait_until[FoundT](
+        self, condition: Callable[[Statuses], FoundT | None], *, deadline_s: float, awaited: str
+    ) -> FoundT:
         """Polls the status of all nodes until `condition` returns a result. Time spent suspended does not count."""
         waited_s, asked_at = 0.0, time.monotonic()
         async with self.http_client() as client:

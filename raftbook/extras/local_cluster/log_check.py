@@ -4,8 +4,6 @@ One log is replayed from its first entry through the nodes' state machine. All o
 byte, and each node's digest with the replay's digest. So the result holds for all logs.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The links between the nodes of a local cluster. They run through proxies, so cutting them needs no root."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Sequence
 

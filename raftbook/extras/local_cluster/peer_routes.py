@@ -4,8 +4,6 @@ Run as a module, it installs the redirects and then runs `python -m cli`. The `r
 This file imports nothing from raftbook, since tests also use it with earlier releases.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

@@ -9,14 +9,10 @@ It runs in a thread of its own, so that callers without a loop can use it:
         proxy.cut(refuse=True)          # like a killed process: connections are reset, new ones refused
 """
 
-from __future__ import annotations
-
 import asyncio
 import threading
-from typing import TYPE_CHECKING, Literal, Self
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
+from collections.abc import Coroutine
+from typing import Literal, Self
 
 Direction = Literal["both", "to_target", "from_target"]
 

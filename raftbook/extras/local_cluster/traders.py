@@ -1,7 +1,5 @@
 """Test traders. Each submits order flow to an API, and resends each command until it has a final response."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math

@@ -4,18 +4,14 @@ The shared variable is the deadline of the account's `cancel_after` timer. Every
 lease, so a maker that was killed, paused or cut off cannot enter an order after the next maker has taken over.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.errors import BusyError, ProblemError
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.client.values.documents import Report
 
 RENEW_S: Final = 2
 LEASE_S: Final = 8

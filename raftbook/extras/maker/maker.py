@@ -4,26 +4,21 @@ The maker has no order open or in flight in a market while it reads the position
 limit. Everything that the maker remembers is only a cache.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from decimal import ROUND_UP, Decimal
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final
 
+from raftbook.client import RaftbookClient
 from raftbook.client.policy.backoff import backoff_s, failures_after
 from raftbook.errors import InvalidCommandError, OrdersRefusedError, ProblemError, RaftbookError
 from raftbook.extras.maker import rule
 from raftbook.extras.maker.lease import GUARD_S, LEASE_S, Lease
+lazy from raftbook.client.values.documents import Instrument, Position, Question
 
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.client.values.documents import Instrument, Position, Question
-
-_Answer = TypeVar("_Answer")
 _LABEL: Final = "raftbook-maker"
 _LOOK_S: Final = 1.0
 """Polling interval for new questions, halts and limits. A fill wakes the maker earlier."""
@@ -352,7 +347,7 @@ class Maker:
                     return
         self._tell(f"some quotes may be left; the exchange cancels them within {GUARD_S} s")
 
-    async def _read(self, read: Callable[..., Awaitable[_Answer]], **filters: object) -> _Answer:
+    async def _read[AnswerT](self, read: Callable[..., Awaitable[AnswerT]], **filters: object) -> AnswerT:
         """Calls `read`, asking for a state at least as new as the client's last response. Retries if rate-limited."""
         while True:
             try:

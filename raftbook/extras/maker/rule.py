@@ -9,16 +9,13 @@ order earns at least the cost that it adds. So orders computed from the same pos
 recomputing the shift only lowers the cost. Orders computed from different positions must never be open together.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Instrument
+lazy from raftbook.client.values.documents import Instrument
 
 LEVELS: Final = 12
 """The maximum number of the maker's orders on one side of a book."""

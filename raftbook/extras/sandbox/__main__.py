@@ -1,7 +1,5 @@
 """The process that `Sandbox` starts. It prints one line of JSON, and runs until its parent ends it."""
 
-from __future__ import annotations
-
 import re
 import sys
 

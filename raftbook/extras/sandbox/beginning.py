@@ -1,7 +1,5 @@
 """Writes the nodes' initial data folders, which each reset reuses: a snapshot, and a database of past trades."""
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Sequence

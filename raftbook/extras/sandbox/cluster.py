@@ -1,7 +1,5 @@
 """Starts, calls and kills a sandbox's node processes, for the controlling process (director.py)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

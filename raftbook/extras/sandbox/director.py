@@ -1,7 +1,5 @@
 """Runs a sandbox: starts its nodes, drives the market, and carries out the requests to /sandbox."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Decides which requests an injected fault affects. Pure: the time is an argument."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from typing import Annotated, Final, Literal, NamedTuple, get_args

@@ -1,12 +1,10 @@
 """Runs the sandbox's simulated traders as clients of any cluster. They send orders and cancels, and move no money."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from decimal import Decimal
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.basics.near_names import check_symbol
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
@@ -18,10 +16,8 @@ from raftbook.formats.json import decimal_text
 from raftbook.formats.json.numbers import price_text
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, Side, TradingStatus
-
-if TYPE_CHECKING:
-    from raftbook.client import RaftbookClient
-    from raftbook.client.values.documents import ReadOptions, Trade
+lazy from raftbook.client import RaftbookClient
+lazy from raftbook.client.values.documents import ReadOptions, Trade
 
 GUARD_S: Final = 10
 """The maker's `cancel_after` timeout: the exchange cancels its orders after this much silence."""

@@ -1,7 +1,5 @@
 """Starts a sandbox from Python, and controls it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -10,15 +8,13 @@ from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from decimal import Decimal
 from http.client import HTTPConnection, HTTPException
-from typing import TYPE_CHECKING, Any, Final, Literal, Self
+from typing import Any, Final, Literal, Self
 
 from raftbook.basics.handles import Child
 from raftbook.basics.systems import ask_to_end
 from raftbook.errors import ConfigError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.extras.sandbox.options import CCXT_OPTIONS, Options, ccxt_addresses
-
-if TYPE_CHECKING:
-    from raftbook.client import SyncClient
+lazy from raftbook.client import SyncClient, connect
 
 File = str | os.PathLike[str]
 
@@ -137,8 +133,6 @@ class Sandbox:
 
     def client(self, **settings: Any) -> SyncClient:
         """Returns a raftbook client that is connected to the sandbox. `settings` go to `raftbook.connect`."""
-        from raftbook.client import connect  # noqa: PLC0415 (many tests need only ccxt)
-
         return self._clients.enter_context(connect(*self.urls, **settings))
 
     def ccxt(self, key: str = "default", **settings: Any) -> Any:

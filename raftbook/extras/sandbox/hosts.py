@@ -1,7 +1,5 @@
 """Binance's host names. `raftbook sandbox run` routes all to the sandbox, but only the spot hosts serve trading."""
 
-from __future__ import annotations
-
 from typing import Final
 
 SPOT_HOSTS: Final = (

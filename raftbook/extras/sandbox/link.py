@@ -1,7 +1,5 @@
 """Two-way RPC between the sandbox's controlling process (director.py) and a node: JSON lines on a socket pair."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import socket

@@ -1,7 +1,5 @@
 """The options of a sandbox. plan.py checks them."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 
 

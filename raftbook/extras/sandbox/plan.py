@@ -1,7 +1,5 @@
 """Checks a sandbox's options and files, and builds its plan from them."""
 
-from __future__ import annotations
-
 import math
 import re
 import secrets

@@ -1,20 +1,15 @@
 """The fixture `raftbook_sandbox`. Every run of pytest imports this file, so it avoids slow imports."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import warnings
 from collections.abc import Generator, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import pytest
 
 from raftbook.errors import RaftbookError
-
-if TYPE_CHECKING:
-    from raftbook.extras.sandbox.handle import Sandbox
-
+lazy from raftbook.extras.sandbox.handle import Sandbox
 
 # Stop pytest from rewriting the assertions in our packages, as it does for every package with a plugin. It would
 # recompile most of raftbook into slower code. There is no public way to opt out.
@@ -30,8 +25,6 @@ def raftbook_sandbox_options() -> dict[str, object]:
 
 @pytest.fixture(scope="session")
 def _raftbook_sandbox_process(raftbook_sandbox_options: dict[str, object]) -> Iterator[Sandbox]:
-    from raftbook.extras.sandbox.handle import Sandbox  # noqa: PLC0415 (see above)
-
     with Sandbox(**raftbook_sandbox_options) as sandbox:  # type: ignore[arg-type]
         yield sandbox
 

@@ -1,7 +1,5 @@
 """Binance's request weights, as documented in July 2026. Requests are named as on /ws-api."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Builds the /v1 API of a shard gateway. It is a separate module so that nodes need not import the gateway code."""
 
-from __future__ import annotations
-
 import time
 
 from starlette.types import Scope

@@ -5,8 +5,6 @@ shard, and lists are merged from all shards. `Raftbook-Log-Index` refers to the 
 merged answer has no log index, and its request cannot use `at_least`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """The shard gateway's process. If the shard map is reloaded, requests in progress keep the old map."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import os
@@ -42,6 +40,7 @@ from raftbook.serving.server.origins import AllowedOrigins
 from raftbook.serving.server.server import LISTEN_BACKLOG, BoundedServer
 from raftbook.serving.service.caller import Rules
 from raftbook.serving.service.http_callers import admit
+lazy from raftbook.security.certificates import AUTHORITY_SUBJECT
 
 
 class ShardGateway:
@@ -185,8 +184,6 @@ def make_server(
 
 def _why_barred(certificate: Mapping[str, Any]) -> str | None:
     """Returns an error text if a client presents a node's certificate: that node may have left its cluster."""
-    from raftbook.security.certificates import AUTHORITY_SUBJECT  # noqa: PLC0415 (only TLS needs cryptography)
-
     names, is_ours = certified_names(certificate), (("commonName", AUTHORITY_SUBJECT),) in certificate["issuer"]
     if is_ours and names and names[0] != NAME:
         return f"its certificate is that of node {names[0]}; create one for it with `raftbook certs client NAME`"

@@ -12,8 +12,6 @@ The tables [limits] and [security] are as in a cluster's configuration, for the 
 Each mistake raises a one-sentence ConfigError: which file, which key, what is wrong, and what to write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple

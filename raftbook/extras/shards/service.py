@@ -5,8 +5,6 @@ between the shard's nodes. Sequence numbers are per symbol, so they mean the sam
 API keys: whoever can reach it may use it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import partial

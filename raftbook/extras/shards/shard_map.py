@@ -12,11 +12,9 @@ A command goes to the shard of its symbol. Commands without a symbol are routed 
 Pure.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Any, Final, NamedTuple, TypeAlias, cast
+from typing import Annotated, Any, Final, NamedTuple, cast
 
 from msgspec import Meta, Struct
 
@@ -210,9 +208,9 @@ def _text(document: dict[str, object], name: str) -> str | None:
     return value
 
 
-Element: TypeAlias = Routed | InvalidCommandError | ProblemError
+type Element = Routed | InvalidCommandError | ProblemError
 """A routed command, or the error that prevents its routing."""
-ShardReport: TypeAlias = Mapping[str, Any]
+type ShardReport = Mapping[str, Any]
 
 
 def split(elements: Sequence[Element]) -> dict[str, list[dict[str, object]]]:

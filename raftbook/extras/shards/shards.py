@@ -4,8 +4,6 @@ The gateway is a client of each shard's cluster. The client fails over to other 
 so a failover only delays answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Mapping, Sequence

@@ -17,8 +17,6 @@ The last check allows a loss that no node can detect: a command that no remainin
 folder was copied or in a cluster without an id. Such runs are counted (docs/promises.md has the cases).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple

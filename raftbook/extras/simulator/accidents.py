@@ -4,8 +4,6 @@ Any two machines can connect here, whatever cluster they belong to. This is hars
 found only at an address that somebody knows.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Final

@@ -3,8 +3,6 @@
 All clients use the same questions, so their accounts trade with each other, and their commands collide.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count
 from random import Random

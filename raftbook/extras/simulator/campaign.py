@@ -1,7 +1,5 @@
 """Runs many seeds in several processes, and adds up what happened."""
 
-from __future__ import annotations
-
 import gc
 import traceback
 from collections.abc import Callable, Sequence

@@ -3,13 +3,11 @@
 The stand-in calls the production code for stamps, the sequence numbers with which nodes detect resent commands.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import Final, NamedTuple, cast
 
 from raftbook.client.policy.failures import LostAnswerError, lost_if_taken
 from raftbook.client.policy.nodes import Nodes, unreachable
@@ -32,9 +30,7 @@ from raftbook.vocabulary.records import KeyRecord
 from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.stamps import Stamp
 from raftbook.vocabulary.types import ALL_ACCOUNTS, Role
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 DELAYS_S: Final = (0.0005, 0.0005, 0.02)
 LATE_S: Final = (0.01, 0.1, 1.0, 4.0, 10.0)

@@ -1,10 +1,8 @@
 """Drivers that run the client library's senders in virtual time, as submitting.py and session.py do over sockets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, PlannedRequest, Terms
@@ -12,9 +10,7 @@ from raftbook.client.sending.outgoing import Outgoing, with_not_after
 from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
 from raftbook.errors import RaftbookError, UnreachableError
 from raftbook.extras.simulator.client_link import ClientLink, Message, copy_of
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 TIMER_S: Final = 0.001
 """The time by which every simulated timer fires late."""

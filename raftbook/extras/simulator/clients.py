@@ -4,8 +4,6 @@ A client has an account or two of its own. It sends a few commands as a call, a 
 their outcomes. The senders of raftbook.client decide what is sent again, and to which node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import count, islice

@@ -4,8 +4,6 @@ Each run enables a random subset of the faults. Disks may lose data (wipe, bit f
 both of the founding nodes and of the voters listed in each node's log.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The checks that run at the end of a simulation, once the faults have stopped and the cluster is healthy."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@ They check that a MsgSeqNum is never reused, that each report arrives once and i
 answer. They also check that a node stops reading from a client that lags, and recognizes a resent mass cancel.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from itertools import count

@@ -1,7 +1,5 @@
 """A trader who builds the heaviest load that the venue accepts, and the check that others are still served."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

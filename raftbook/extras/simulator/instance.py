@@ -4,8 +4,6 @@ The simulated venue is honest, so any alarm is a bug. The books, feeds and messa
 statements reach the instance without signatures and without delay.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.errors import TapeError

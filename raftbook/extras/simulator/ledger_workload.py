@@ -4,8 +4,6 @@ A client often repeats one of its old commands, as an app does that has lost an 
 the exchange keeps so few references that most repeats are known only to the histories.
 """
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 from typing import Any, Final, cast

@@ -4,8 +4,6 @@ The seed decides the run's features (mix.py), the timing of each fault, the clie
 seed gives the same trace, byte for byte.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial

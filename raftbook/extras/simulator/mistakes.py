@@ -1,7 +1,5 @@
 """Commands that the order flow never generates: mistakes of traders and operators, and commands about keys."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

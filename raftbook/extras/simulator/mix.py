@@ -4,8 +4,6 @@ Each run gets only some of the features and faults, since one of them can hide a
 others, "Swarm testing", 2012).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum, auto
 from random import Random
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@
 - While a majority runs and one node has all references, every running node takes payments within `BACK_S`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Reports a simulation campaign's coverage: the commands, refusals, events and recoveries it reached or missed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Final
 

@@ -4,8 +4,6 @@ A read must reflect every report and read that any client got before the read be
 since invariants.py checks that all nodes have the same state at the same index.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@ A remedy is disabled by patching a faulty function into the production code. Eac
 that expose it soonest, and the search finds a seed by itself. DESIGN.md in this folder lists the remedies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress

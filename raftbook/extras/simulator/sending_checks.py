@@ -1,7 +1,5 @@
 """Checks the results that the client library returned against what the log did with each copy of a command."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import combinations, pairwise
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 All flows use the same symbols, so their accounts trade with each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final
 

@@ -19,8 +19,6 @@ Pure: the seed (and, for expiry, the clock that is passed in) decides everything
 of its cancels and replaces name orders that are already filled, as in a real market.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from random import Random

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Encodes a node's binary answers as `[[kind, …], …]` in MessagePack, since events are MessagePack already."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from librt.strings import BytesWriter

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Encodes and decodes a client's messages: `[[id, wait_ms, h'command'], …]` in CBOR. A stamp is a fourth item."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from struct import Struct
 from typing import Final, final

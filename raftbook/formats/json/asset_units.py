@@ -1,7 +1,5 @@
 """Warns an operator if the decimals of an asset limit its totals, round fees to zero, or do not fit a market."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

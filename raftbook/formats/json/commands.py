@@ -11,8 +11,6 @@ An ambiguous number such as `1,500` is refused unless `decimals` can resolve it.
 unless `decimals` says that the instrument may be a contract.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal

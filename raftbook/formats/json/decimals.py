@@ -3,22 +3,18 @@
 It also checks that a currency sign or a unit matches the instrument's assets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final
 
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.formats.json.typed.spellings import is_money_as_quantity
 from raftbook.formats.json.typed.typed_numbers import doubt_about, read_number, split_units
 from raftbook.formats.json.typed.units import Goods, check_goods, check_money
 from raftbook.vocabulary.types import VENUE_LEVEL
+lazy from raftbook.engine.exchange import Exchange
 
-if TYPE_CHECKING:
-    from raftbook.engine.exchange import Exchange
-
-Pair: TypeAlias = tuple[int, int]
+type Pair = tuple[int, int]
 """The decimals of prices and of quantities."""
 
 _MONEY: Final = ("price", "tick_size", "spend", "proceeds", "notional", "amount", "credit_limit")

@@ -5,8 +5,6 @@ The engine does the checks that need its state, such as whether the symbol exist
 such as that a limit order needs a price.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
 from itertools import pairwise

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Makes a command from a decoded form: checks its values, and fills in defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The current state of an instrument as JSON. Clients do not import this file, since it loads the engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

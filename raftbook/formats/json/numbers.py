@@ -5,8 +5,6 @@ Exponents are allowed, since some programs write 0.00001 as 1e-05. NaN, infiniti
 are refused.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Detects repeated names in a JSON object. JSON allows them, and the decoder silently keeps only the last value."""
 
-from __future__ import annotations
-
 import json
 from decimal import Decimal
 from typing import Final

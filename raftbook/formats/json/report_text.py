@@ -5,8 +5,6 @@ The engine has written the bytes (vocabulary/event_bytes.py). shapes.py says how
 accounts and origins need no escaping, since their patterns allow no special characters.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec

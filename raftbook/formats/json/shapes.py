@@ -5,8 +5,6 @@ For example, a `Price` is a decimal string, and a `Side` is a *word*: the name o
 false are left out. The constants below are the kinds of fields.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from types import NoneType, UnionType
 from typing import TYPE_CHECKING, Annotated, Final, Union, final, get_args, get_origin

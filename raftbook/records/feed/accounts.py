@@ -3,8 +3,6 @@
 An event type that is not listed here belongs to no account and is not public. Only a key for all accounts sees it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final

@@ -1,7 +1,5 @@
 """Merges several updates of one symbol into one that has only the final result."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Builds a symbol's update from the changes that the engine recorded in one entry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

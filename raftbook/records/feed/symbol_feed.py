@@ -4,8 +4,6 @@ Most nodes have no subscriber for most symbols. So the engine's records are kept
 it is first read. An update depends only on its own entry, so all nodes build the same updates.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple, Protocol
 

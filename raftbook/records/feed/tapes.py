@@ -1,7 +1,5 @@
 """The tapes of the latest entries. They are kept longer than events, so that an instance can check a burst later."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from operator import itemgetter
 from typing import Final

@@ -1,7 +1,5 @@
 """Finds the busted trades, which candles leave out."""
 
-from __future__ import annotations
-
 from sqlite3 import Connection
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Converts candles to and from database rows. SQLite's integers have 64 bits, so larger sums are text. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

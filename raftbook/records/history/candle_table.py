@@ -1,7 +1,5 @@
 """Keeps the history's candles in step with its trades."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator
 from functools import reduce
 from itertools import pairwise

@@ -13,8 +13,6 @@ For the same reason, a copy of an unconverted file (gap_fill.py) keeps the large
 that fails with instructions for the operator.
 """
 
-from __future__ import annotations
-
 import heapq
 import zlib
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The ranges of log indexes that a history covers. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 

@@ -24,8 +24,6 @@ The last three rows are the *changes*. They are stored from feature level CHANGE
 A node asks peers only for entries that its own state includes, so it never receives an item too new for its release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from itertools import groupby
 from typing import Final, NamedTuple

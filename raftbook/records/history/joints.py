@@ -4,8 +4,6 @@ Checksums cannot detect them: a file-by-file copy of a running node can combine 
 end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftbook.records.history.extent import Extent, Span

@@ -5,8 +5,6 @@ page neither skips nor repeats anything while trades go on. A cursor is `(log in
 that entry, after its first `count` results.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct

@@ -11,8 +11,6 @@ The sections of the index have the sums of their blocks. So a sum reads at most 
 end, however long the history is. The generators yield between steps, to let other searches run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator
 from functools import partial

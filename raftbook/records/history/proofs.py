@@ -8,8 +8,6 @@ command: another cluster has other origins, and restoring a backup restarts all 
 A cluster id would prove less: two restores of one backup share their id, and so do copies of a data folder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from sqlite3 import Connection
 from typing import Final, NamedTuple

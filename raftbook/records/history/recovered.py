@@ -5,8 +5,6 @@ used only if it matches a checksum, and log entries count as complete only withi
 last entry of the last block, and all later entries, count as lost, since further blocks may be missing.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterator

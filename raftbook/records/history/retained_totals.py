@@ -11,8 +11,6 @@ whole second. The witness is needed because scheduled events happen at whole sec
 different logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from sqlite3 import Connection
 from typing import Final, NamedTuple

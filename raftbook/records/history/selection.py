@@ -5,8 +5,6 @@ Each function that reads fields has two implementations, which tests compare: on
 Walking takes a fifth of msgspec's time when compiled, but five times as long when interpreted.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from itertools import accumulate
 from typing import TYPE_CHECKING, Final, final

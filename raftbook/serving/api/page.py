@@ -3,8 +3,6 @@
 The node reads the files once at startup, and looks them up by exact name. So path traversal is impossible.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

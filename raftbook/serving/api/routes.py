@@ -4,8 +4,6 @@ Handlers raise errors. An error in the request or in the cluster becomes a probl
 becomes a 500 problem without details.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Callable, Iterable, Sequence

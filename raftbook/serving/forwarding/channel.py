@@ -1,7 +1,5 @@
 """Forwards the commands and subscriptions of one connection, over sessions and feeds of the Python client."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from collections import deque

@@ -6,8 +6,6 @@ than the node takes to decode the order in it. So this file reads the *plain* fr
 other frames go to the library, which decides whether they are valid.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from websockets.frames import apply_mask  # type: ignore[attr-defined]  # The one in C, where there is one.

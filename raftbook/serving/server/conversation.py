@@ -3,8 +3,6 @@
 A handshake is an ordinary HTTP request, so it passes the same checks. An interface accepts it by answering `Upgrade`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from http import HTTPStatus
 from typing import Final, Protocol

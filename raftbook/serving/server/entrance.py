@@ -3,8 +3,6 @@
 request ──▶ find client address ──▶ log and count ──▶ choose interface ──▶ check origin ──▶ admit ──▶ interface
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The server's metrics for Prometheus."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from http.client import INTERNAL_SERVER_ERROR

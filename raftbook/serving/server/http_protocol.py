@@ -16,8 +16,6 @@ websocket_protocol.py takes over. An upgrade to any other protocol is ignored. W
 the connection still gets its responses. A GET or HEAD is canceled when its client is gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Callable

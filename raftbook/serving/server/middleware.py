@@ -3,8 +3,6 @@
 Each class returns the next application's awaitable instead of awaiting it, which saves a coroutine per request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 

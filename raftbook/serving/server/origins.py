@@ -9,8 +9,6 @@ on loopback also checks the Host header, which no page can set, and answers only
 needed, since the certificate proves the name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial

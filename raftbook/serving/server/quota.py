@@ -1,7 +1,5 @@
 """Quotas for the connections and the memory that clients hold at a time, in total and per address. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container
 from dataclasses import dataclass, field

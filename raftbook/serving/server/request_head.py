@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The head of an HTTP request, and the rules of RFC 9110 and 9112 that the parser does not check. Pure."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, final
 

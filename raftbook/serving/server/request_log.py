@@ -1,7 +1,5 @@
 """Gives every HTTP request an id, counts it, and logs it if the log level asks for it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import logging

@@ -1,7 +1,5 @@
 """Reads the latest trades of an archived instrument from the history, since its book no longer keeps them."""
 
-from __future__ import annotations
-
 from raftbook.records.history.lookups import Find, Page
 from raftbook.serving.service.reads import History
 from raftbook.vocabulary.event_bytes import decode_trade

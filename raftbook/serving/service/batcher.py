@@ -13,8 +13,6 @@ before it. In a large venue, payments wait here for a search of their references
 connection. A command that waits here is not in the intake yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The identity of a client, and the checks of its rights and rate limits."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Any, Final

@@ -5,8 +5,6 @@ A report has everything that its command caused: also trades with orders of othe
 A caller with a key for some accounts gets the events of these accounts, and what is public.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final, final
 

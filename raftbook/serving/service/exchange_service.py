@@ -3,8 +3,6 @@
 on_node.py implements it for a node, and extras/shards/service.py for a shard gateway.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager

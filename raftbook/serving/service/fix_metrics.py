@@ -1,7 +1,5 @@
 """A node's Prometheus metrics about FIX."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Stores and retrieves the caller of an HTTP request or a WebSocket handshake in its ASGI scope."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.types import Scope

@@ -5,8 +5,6 @@ replicated state each time: it is valid as soon as this node has applied its cre
 applied its revocation. Every failure is a 401 problem, unless the node has no keys yet.
 """
 
-from __future__ import annotations
-
 import time
 import weakref
 from collections.abc import Callable, Iterable

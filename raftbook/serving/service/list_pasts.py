@@ -4,8 +4,6 @@ The orders of a list have consecutive ids, and the list's id is that of its firs
 a search.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Explains refusals about assets, and names the open holds that a refusal or a block leaves in force. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice

@@ -3,8 +3,6 @@
 `NodeService` implements and documents them. `MemoryService` implements them without a cluster.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Protocol
 

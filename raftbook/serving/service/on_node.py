@@ -1,7 +1,5 @@
 """A node's ExchangeService: checks and submits clients' commands, and serves their reports and subscriptions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Combines the states of orders, which the exchange has, with their times, which only the history has."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

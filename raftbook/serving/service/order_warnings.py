@@ -3,8 +3,6 @@
 These texts are not in the engine, since its rules and the details of its refusals are part of the digest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple, cast
 

@@ -1,7 +1,5 @@
 """Finds the trades that the engine needs to recompute the last price after a bust."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 from typing import Final

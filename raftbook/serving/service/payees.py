@@ -4,8 +4,6 @@ A payee is new if this key has not named it at this node. Whether the account ex
 show that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

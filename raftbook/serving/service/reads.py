@@ -1,8 +1,6 @@
 """The read-only view of a node, for all protocols. Nothing here submits a command."""
 
-from __future__ import annotations
-
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from raftbook.cluster.config.cluster import Config
 from raftbook.records.feed import Feed
@@ -10,15 +8,13 @@ from raftbook.records.history.lookups import Query
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import Report
 
-_AnswerT = TypeVar("_AnswerT")
-
 
 class History(Protocol):
     """Answers queries about the past. `HistoryClient` documents the methods."""
 
     @property
     def fault(self) -> str | None: ...
-    async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT: ...
+    async def ask[AnswerT](self, question: Query, kind: type[AnswerT], *, timeout_s: float) -> AnswerT: ...
 
 
 class Reports(Protocol):

@@ -4,8 +4,6 @@ A node asks its own index. If that is slow, or has a hole, the node asks its pee
 is enough. So a client's payments go on at the same node, also behind a proxy.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -5,8 +5,6 @@ command is executed, and its report gets a `warning`. Warnings are computed from
 the log. Those about orders are in order_warnings.py, and those about assets and holds in money_warnings.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import chain, islice

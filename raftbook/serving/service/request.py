@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The record of one client's command while the service handles it. It also carries the report or error back."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Sequence
 from typing import Any, Final, final

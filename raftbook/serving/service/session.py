@@ -1,7 +1,5 @@
 """The base class for the WebSocket sessions of all interfaces."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from typing import Final

@@ -6,8 +6,6 @@ refusal is therefore not final: another node may have taken the command. So the 
 only if no other copy has used the number before.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from hashlib import blake2b

@@ -1,7 +1,5 @@
 """Adds the original trade's terms to a `correct_trade`, since the state keeps only the latest trades."""
 
-from __future__ import annotations
-
 from raftbook.errors import NoQuorumError, NotReadyError, ProblemError
 from raftbook.queries.adjustments import kept_trade, lacks_terms, symbol_of_trade, with_terms
 from raftbook.queries.venue import progress_of

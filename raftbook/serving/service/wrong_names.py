@@ -1,7 +1,5 @@
 """Refuses a symbol or an asset in the place of an account, as in `cancel_all("RAIN")` and `account_value("USD")`."""
 
-from __future__ import annotations
-
 from raftbook.errors import InvalidCommandError
 from raftbook.queries import State
 from raftbook.serving.service.caller import Caller

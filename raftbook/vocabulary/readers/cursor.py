@@ -9,8 +9,6 @@
 Compiled, this is several times as fast as `decode_event`. As plain Python it is slower.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, read_i64_le, write_i64_le

@@ -4,8 +4,6 @@
 The checks follow from the declared fields (commands.py). They accept nothing that `decode_command` rejects.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Final, final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Shortens the report of a command with very many events. It decodes none of them."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.vocabulary.codes import (

@@ -5,8 +5,6 @@ The history reads every event in this way. With a Cursor, it would take about 5 
 event, so the offsets here never change.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from raftbook.vocabulary.codes import BUY, NONE

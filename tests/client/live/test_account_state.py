@@ -1,7 +1,5 @@
 """Scripts for the state behind `watch`. Each line is a message or a report, and `->` the view that follows."""
 
-from __future__ import annotations
-
 import decimal
 
 import pytest

@@ -1,7 +1,5 @@
 """Feeds and local books: across the death of a node, over a server that lies, and to their end."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """A book is stale while its updates are held up, and until it has caught up."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

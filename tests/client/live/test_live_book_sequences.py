@@ -1,7 +1,5 @@
 """A log entry with many events comes as many messages, and only the last one has the prices."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client import RaftbookClient

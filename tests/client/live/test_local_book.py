@@ -1,7 +1,5 @@
 """A book kept from messages equals the market's own, at every sequence, by level and by order."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """Feeds that share a connection, and feeds with addresses of their own."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from contextlib import AsyncExitStack, asynccontextmanager

@@ -1,7 +1,5 @@
 """A client between two nodes, either of which may be cut off from the majority."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import patch
 

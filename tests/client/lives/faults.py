@@ -1,7 +1,5 @@
 """The faults of a life. Each is aimed at a running call and its node, since faults at random moments find little."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from tests.client.lives.programs import FENCED, Program

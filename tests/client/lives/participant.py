@@ -1,7 +1,5 @@
 """The program of a storm. All its parts run at once, and it notes when each has last worked."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import AsyncExitStack, aclosing

@@ -1,7 +1,5 @@
 """The programs of a life, and the promises that the client makes to them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import AsyncExitStack, aclosing

@@ -1,7 +1,5 @@
 """The public address of a venue: a reverse proxy that passes bytes to one node, until that node fails."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing, suppress
 from typing import NamedTuple

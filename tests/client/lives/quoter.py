@@ -1,7 +1,5 @@
 """A life with one more program: the market maker of the examples, on an instrument of its own."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

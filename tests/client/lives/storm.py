@@ -1,7 +1,5 @@
 """A storm: a life with long faults. It checks that each part comes back, and how often clients ask and move."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_left
 from collections import Counter

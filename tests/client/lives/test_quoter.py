@@ -1,7 +1,5 @@
 """The market maker of the examples never quotes twice, sees each fill, and outlasts the fault of a node."""
 
-from __future__ import annotations
-
 from contextlib import aclosing
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """Each part of a client comes back from long faults. `python -m tests.client.lives --storms --count 50` runs more."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client.policy.failover_policy import FailoverPolicy

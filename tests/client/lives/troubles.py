@@ -1,7 +1,5 @@
 """The faults of a storm. They last long, they overlap, and most are neither a crash nor a hang."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """When a subscriber leaves its node, and how long a proxy's 429 holds a read back."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count
 

@@ -1,7 +1,5 @@
 """Why a node could not be talked to: from what really happens on sockets, in words that say what to change."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

@@ -1,7 +1,5 @@
 """The HTTP requests that a call plans, without a network. Each call waits 6 s for reports and 10 s for a busy node."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

@@ -1,7 +1,5 @@
 """A request leaves no connection behind, even if it is canceled at any moment. An instance cancels some every day."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing, suppress
 from datetime import UTC, datetime

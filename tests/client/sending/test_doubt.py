@@ -1,7 +1,5 @@
 """The client never calls an unknown outcome a failure, and says which commands are in doubt."""
 
-from __future__ import annotations
-
 import asyncio
 
 import httpx2

@@ -1,7 +1,5 @@
 """What a session sends, when it leaves its node, and what its callers learn. The connections are scripted."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

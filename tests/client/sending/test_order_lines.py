@@ -1,7 +1,5 @@
 """`submit` sends commands over a WebSocket where it can, and its answers and errors are those of HTTP."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc

@@ -1,7 +1,5 @@
 """A later call does not overtake an earlier one, and no call waits for ever."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Calls that name no account, orders as arguments, and the errors of wrong calls."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from copy import deepcopy

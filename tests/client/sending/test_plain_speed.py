@@ -1,7 +1,5 @@
 """Live books and the blocking client save work, and a program notices nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import queue

@@ -1,7 +1,5 @@
 """The sender's decisions, without a network. The simulator runs it against whole clusters."""
 
-from __future__ import annotations
-
 from itertools import count
 from math import inf
 

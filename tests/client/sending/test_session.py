@@ -1,7 +1,5 @@
 """Order entry over a WebSocket: in order, answered for good, executed once."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

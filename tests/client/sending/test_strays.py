@@ -1,7 +1,5 @@
 """After `cancel_all`, no order of a canceled call is open or can enter, however late its request arrives."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """The URLs that a client is given: what is taken, and what of them is shown."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client import DEFAULT_URL, RaftbookClient

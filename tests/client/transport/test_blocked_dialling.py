@@ -1,7 +1,5 @@
 """A program that blocks its loop while the client connects does not make the node look unreachable."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

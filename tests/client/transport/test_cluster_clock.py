@@ -1,7 +1,5 @@
 """A client whose machine has the wrong time: its commands are in time, and its signatures hold."""
 
-from __future__ import annotations
-
 import time
 from functools import partial
 

@@ -1,7 +1,5 @@
 """A client stays with the cluster whose id it has seen first."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

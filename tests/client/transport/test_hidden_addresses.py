@@ -1,7 +1,5 @@
 """Behind a proxy, a client tries the nodes' own addresses rarely, but does not forget them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The client prefers the leader among the URLs that it was given. Three nodes, of which n1 leads at first."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, suppress
 

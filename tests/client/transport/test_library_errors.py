@@ -3,8 +3,6 @@
 The servers here use real sockets and TLS. Each fails at one step of a request or a WebSocket.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """A client behind a company's proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 import socket

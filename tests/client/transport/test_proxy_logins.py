@@ -1,7 +1,5 @@
 """A client does not lock its user's account by repeating a login that the proxy refuses."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Why a client and a node do not come to terms over TLS: each cause by its own name, with what to do about it."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """A reverse proxy's error page proves nothing about a command, and its cookies return only to that proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 from contextlib import closing, nullcontext

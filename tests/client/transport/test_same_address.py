@@ -1,7 +1,5 @@
 """Each promise of a connection still holds after a reconnect to the same address, as with one node or a proxy."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 

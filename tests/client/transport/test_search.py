@@ -1,7 +1,5 @@
 """The choice of an address: behind a proxy, after a failure, and when a node is only slow."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from contextlib import AsyncExitStack

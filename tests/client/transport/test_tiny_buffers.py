@@ -1,7 +1,5 @@
 """With the smallest pages and buffers, a slow program still sees what the venue's own reads show."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import aclosing

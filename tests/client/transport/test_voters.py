@@ -1,7 +1,5 @@
 """The client collects the signatures of a majority, and follows the list of voters."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

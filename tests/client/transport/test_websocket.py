@@ -1,7 +1,5 @@
 """The client finds the messages that the library has framed, however the bytes are cut."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from unittest.mock import Mock

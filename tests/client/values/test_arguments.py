@@ -1,7 +1,5 @@
 """What a client makes of commands in other exchanges' words, and of arguments that are no commands or names."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client import RaftbookClient

@@ -1,7 +1,5 @@
 """The data frame of a table without rows."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

@@ -1,7 +1,5 @@
 """Slow name servers and dead addresses, for the client and for the connections between nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

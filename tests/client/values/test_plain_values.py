@@ -1,7 +1,5 @@
 """`buy` and `sell`, and the numbers, times and data frames of numpy and pandas."""
 
-from __future__ import annotations
-
 import ast
 from datetime import UTC, datetime
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """A configuration is read whole and right, or refused with one sentence that says where and what to write."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """[[account_limits]]: the limits with which a cluster is founded."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """[[instruments]]: they are read as commands, and what the engine would refuse is refused here."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.config.cluster_file import dumps

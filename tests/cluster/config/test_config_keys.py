@@ -1,7 +1,5 @@
 """[[keys]]: the founding keys of a cluster, which become the first commands of its log."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

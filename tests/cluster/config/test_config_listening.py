@@ -1,7 +1,5 @@
 """Where a node listens, if that is not the address that it announces."""
 
-from __future__ import annotations
-
 import errno
 import socket
 

@@ -1,7 +1,5 @@
 """[[assets]] and [[deposits]]: what becomes commands of the log, and what the engine would refuse is refused here."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

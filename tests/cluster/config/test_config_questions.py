@@ -1,7 +1,5 @@
 """The `[[questions]]` of a configuration."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.config.checks import other_than_configured

@@ -1,7 +1,5 @@
 """The table [security]: which files, whose paths, and that nothing listens beyond this machine without TLS and keys."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Every configuration is read back as it was written; whatever else a text may be, it is refused in one sentence."""
 
-from __future__ import annotations
-
 import string
 
 import msgspec

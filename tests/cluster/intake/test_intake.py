@@ -1,7 +1,5 @@
 """The laws of the intake: a state-based CRDT with bounds."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """A node enters a new admin key by itself, but never a key of its configuration."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """`raftbook node rebuild`: a node's files are set aside, nothing is deleted, and nobody is hurt."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import msgspec

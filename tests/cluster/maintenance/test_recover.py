@@ -1,7 +1,5 @@
 """`raftbook node recover`: a node gets the only vote, unless it runs or its files are no good."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A rebuilt node's way back, by its status: what is told of it, when it is over, and when it is given up."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.maintenance.rejoin import Rejoin, RejoinPhase

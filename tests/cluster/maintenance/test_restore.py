@@ -1,7 +1,5 @@
 """A restore makes the folder of any node from a backup, and refuses what could lose data."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """What time the members agree on, whatever some of their clocks say."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A cluster knows its own nodes by its id. Without one, a node still keeps what it knew to be committed."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

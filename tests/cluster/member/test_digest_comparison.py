@@ -1,7 +1,5 @@
 """Whose state is right is a question of majority, and nobody is judged at an index that he has not reached."""
 
-from __future__ import annotations
-
 from raftbook.cluster.member.digest_comparison import Claim, Difference, DigestComparison
 
 OF_THREE = ("a", "b", "c")

@@ -1,7 +1,5 @@
 """When log time passes by itself: an order expires, and nothing else is to be ordered."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Which nodes have space, and what a member makes of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.member.free_space import FreeSpace

@@ -1,7 +1,5 @@
 """Which submissions are sent to whom, and when again."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.intake import Intake, IntakeLimits

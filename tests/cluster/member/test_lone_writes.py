@@ -1,7 +1,5 @@
 """A node's loop writes a small batch itself, but only while the cluster would survive a disk that hangs just then."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

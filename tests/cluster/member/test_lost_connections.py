@@ -1,7 +1,5 @@
 """The leader logs off a FIX connection whose node cannot do so, which triggers cancel on disconnect."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.member.lost_connections import SILENT_REPORTS

@@ -1,7 +1,5 @@
 """Each loss of a majority, in clusters with and without observers. An observer never stands in for a voter."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import contextmanager
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Orders that come while the leader's disk is busy share an entry."""
 
-from __future__ import annotations
-
 from tests.cluster.member.test_expiry import make_node as make_node  # noqa: PLC0414 (pytest finds the fixture by its name)
 from tests.cluster.member.test_expiry import order
 

@@ -1,7 +1,5 @@
 """A feed that is made of a snapshot and its recent results serves what the feed before it has served."""
 
-from __future__ import annotations
-
 import hashlib
 from random import Random
 

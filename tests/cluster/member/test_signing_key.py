@@ -1,7 +1,5 @@
 """A node makes its signing key once, and keeps it in its folder."""
 
-from __future__ import annotations
-
 import stat
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """When a member writes a snapshot of its state."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.extras.simulator.world.cluster import SimulatedCluster

@@ -1,7 +1,5 @@
 """In a quiet venue, each of the leader's timers fires on time, whichever other timer is waiting."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import product
 from math import ceil

@@ -1,7 +1,5 @@
 """The leader brings the voters in line with the nodes in the log; removed nodes stop."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """What becomes of orders that wait while there is no majority, or no leader."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from raftbook.cluster.member.member import READY_LAG_ENTRIES

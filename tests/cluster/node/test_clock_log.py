@@ -1,7 +1,5 @@
 """What a node's log says of wrong clocks: each change once, and nothing of what is right."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

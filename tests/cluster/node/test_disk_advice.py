@@ -1,7 +1,5 @@
 """What a node with a full disk tells its operator, and what it lends to its history."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.member.free_space import FreeSpace

@@ -1,7 +1,5 @@
 """The feed on a node follows what is applied, and those who wait for reports are answered before it is told."""
 
-from __future__ import annotations
-
 import asyncio
 
 from raftbook.cluster.node.feed_updater import FeedUpdater

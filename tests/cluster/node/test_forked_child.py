@@ -1,7 +1,5 @@
 """Work on the state in a forked child."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """When a node's state counts as the latest: as long as a majority confirms it, and through an election."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.node.freshness import Confirmation, Freshness

@@ -1,7 +1,5 @@
 """The alert about a handover that lacks signatures."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.node import handover_signer

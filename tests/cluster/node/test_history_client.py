@@ -1,7 +1,5 @@
 """The history of a whole node, with its process: it outlives whatever happens to node, process and file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """What a node keeps of the nodes of its cluster, for its next start."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.config.cluster_file import load_config

@@ -1,7 +1,5 @@
 """The snapshot that a node leaves when it stops."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import TYPE_CHECKING

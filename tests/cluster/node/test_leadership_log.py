@@ -1,7 +1,5 @@
 """What the nodes' logs say when leadership changes, and why the old leader leads no longer."""
 
-from __future__ import annotations
-
 import pytest
 from structlog.testing import capture_logs
 

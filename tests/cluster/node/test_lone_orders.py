@@ -1,7 +1,5 @@
 """The node does what member/lone_writes.py decides, in the order that lets all disks work at the same time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

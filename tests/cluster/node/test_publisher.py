@@ -1,7 +1,5 @@
 """Who waits for reports and indexes is woken at the right moment, or told the truth when the time is over."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A node looks after itself every ten milliseconds while it works, and not at all while it rests."""
 
-from __future__ import annotations
-
 import gc
 
 import pytest

@@ -1,7 +1,5 @@
 """A state that a snapshot has replaced is freed without the garbage collector, and not while a read uses it."""
 
-from __future__ import annotations
-
 import gc
 from collections import Counter
 from pathlib import Path

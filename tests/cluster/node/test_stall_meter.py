@@ -1,7 +1,5 @@
 """How a stall of the loop is seen."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.node.pulse import StallMeter

@@ -1,7 +1,5 @@
 """A node may be stopped in each state of a snapshot's writing. It stops cleanly, and starts with the same state."""
 
-from __future__ import annotations
-
 import os
 import time
 

@@ -1,7 +1,5 @@
 """A node that stops waits for the commands that it holds, but not for ever."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

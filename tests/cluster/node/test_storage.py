@@ -1,7 +1,5 @@
 """The parts of a node that leave its loop: the thread that writes the log, the child that writes a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

@@ -1,7 +1,5 @@
 """An audit follows the money through a log, and finds out if a balance is not what the events say."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.offline import Audit, Replay, StoredNode, audit_to_json, movement_to_json

@@ -1,7 +1,5 @@
 """A backup is whole and consistent, or it is not there."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

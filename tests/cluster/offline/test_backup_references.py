@@ -1,7 +1,5 @@
 """A backup holds the references of the last 30 days, or says that it does not."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

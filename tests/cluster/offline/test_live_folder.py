@@ -1,7 +1,5 @@
 """Reading changes nothing, and what is read while a node writes is a state that it once had."""
 
-from __future__ import annotations
-
 import itertools
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """Which folder is meant, and what an operator is told where it is not clear."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

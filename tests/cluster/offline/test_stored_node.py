@@ -1,7 +1,5 @@
 """A node's folder read without its node: what the log holds, the state at any index, and what is damaged."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

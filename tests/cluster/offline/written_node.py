@@ -1,7 +1,5 @@
 """A node's folder as a node writes it: the real log, the real snapshots, and the state machine that remembers."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from hashlib import blake2b
 from typing import TYPE_CHECKING

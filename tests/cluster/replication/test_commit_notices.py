@@ -1,7 +1,5 @@
 """A commit notice waits for the next append only while entries follow each other closely, and never for long."""
 
-from __future__ import annotations
-
 from math import inf
 
 import pytest

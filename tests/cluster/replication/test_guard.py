@@ -1,7 +1,5 @@
 """What of a leader's message reaches the core, against Raft's own rule on plain lists."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """A leader gives its leadership away: to whom, when, at what cost, and what becomes of it when something goes wrong."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """The log in memory: what is read from it, and what it hands to the write-ahead log."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """How long a leader leads: not unseated by who comes back, and not in office where it can commit nothing."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

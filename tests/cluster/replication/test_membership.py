@@ -1,7 +1,5 @@
 """Voters that come and go: the rules as tables, and clusters of real nodes in virtual time."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import TYPE_CHECKING
 

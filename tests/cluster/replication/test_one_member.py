@@ -1,7 +1,5 @@
 """Raft's rules, message by message. The test plays the peers and the clock of one real member, n1."""
 
-from __future__ import annotations
-
 from math import inf
 from random import Random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """PySyncObj's version, private names and clock."""
 
-from __future__ import annotations
-
 import ast
 import time
 from pathlib import Path

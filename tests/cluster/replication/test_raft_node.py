@@ -1,7 +1,5 @@
 """Elections and the flow of entries, in a cluster of real nodes in virtual time."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

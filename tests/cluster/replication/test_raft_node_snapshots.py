@@ -1,7 +1,5 @@
 """Members that catch up: by snapshot, with an empty disk, as learners. In a cluster of real nodes in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 

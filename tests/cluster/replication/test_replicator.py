@@ -1,7 +1,5 @@
 """What a leader sends to followers, to those that have no room, and to observers."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.replication.journal import Journal

@@ -1,7 +1,5 @@
 """The leader's packing: each dot once in a term, in sequence, fairly, within the limits."""
 
-from __future__ import annotations
-
 from collections import Counter
 from types import SimpleNamespace
 

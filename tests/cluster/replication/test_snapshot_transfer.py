@@ -1,7 +1,5 @@
 """A snapshot in pieces: what the follower makes of chunks, in whatever order and of whatever kind they come."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A node with a market that has money, and a client of its API for Binance's clients."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """What happens around an account: trades of others, and the events that it hears."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """Signed requests, as Binance's clients make them."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode

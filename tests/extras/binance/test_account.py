@@ -1,7 +1,5 @@
 """What an account has: its orders, trades and money."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What an account hears of its orders and balances."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import random

@@ -1,7 +1,5 @@
 """Take-profits, trailing stops, stops that buy, selling for an amount, pegs, and fees from what is received."""
 
-from __future__ import annotations
-
 from tests.extras.binance.scenes import deposit, fields, listen, trade_at
 from tests.extras.binance.signing import done, refused
 

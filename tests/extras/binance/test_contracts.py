@@ -1,7 +1,5 @@
 """Programs for Binance do not see contracts, but their balances stay right. An instrument can end or change."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.extras.binance.account_events import AccountEvents

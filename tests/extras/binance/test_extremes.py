@@ -1,7 +1,5 @@
 """The smallest and the largest numbers that a request can have."""
 
-from __future__ import annotations
-
 from tests.extras.binance.scenes import fields, trade_at
 from tests.extras.binance.signing import done, refused
 from tests.extras.binance.ws_client import open_ws

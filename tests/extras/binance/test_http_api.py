@@ -1,7 +1,5 @@
 """How requests come in over HTTP, and what is refused, word for word as Binance does."""
 
-from __future__ import annotations
-
 import httpx2
 import msgspec
 import pytest

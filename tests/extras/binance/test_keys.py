@@ -1,7 +1,5 @@
 """Who may send a signed request, and until when."""
 
-from __future__ import annotations
-
 import hmac
 from urllib.parse import quote, urlencode
 

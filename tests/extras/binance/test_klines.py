@@ -1,7 +1,5 @@
 """Candles: one for every interval, also if nobody traded in it."""
 
-from __future__ import annotations
-
 from raftbook.extras.binance.common.market_shapes import kline_of
 from raftbook.market_data.candles import ALL_INTERVALS, Candle
 from tests.extras.binance.test_market import enter, get, trade

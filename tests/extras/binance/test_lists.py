@@ -1,7 +1,5 @@
 """Order lists: how they are placed, run, told, changed and found."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import islice
 

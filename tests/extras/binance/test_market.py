@@ -1,7 +1,5 @@
 """Public requests about instruments, books and trades."""
 
-from __future__ import annotations
-
 from raftbook.formats.json import command_from_json, dumps
 from tests.support.sample_orders import ACME, order, sell
 

@@ -1,7 +1,5 @@
 """The manual lists exactly those requests and streams of Binance's spot exchange that a node does not serve."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

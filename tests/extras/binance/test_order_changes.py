@@ -1,7 +1,5 @@
 """Requests that take several steps: cancels with restrictions, cancelReplace, and amendments."""
 
-from __future__ import annotations
-
 from raftbook.vocabulary.commands import CancelOrder, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 from tests.extras.binance.scenes import deposit

@@ -1,7 +1,5 @@
 """The answers that are written straight from an order's bytes say what its document says."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import astuple, replace

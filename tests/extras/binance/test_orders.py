@@ -1,7 +1,5 @@
 """Entering and canceling orders."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

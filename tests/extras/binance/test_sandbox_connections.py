@@ -1,7 +1,5 @@
 """How long Binance's WebSockets stay open in a sandbox, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager

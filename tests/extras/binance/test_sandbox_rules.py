@@ -3,8 +3,6 @@
 A request is written as `METHOD path name=value ...`. The symbol is BTCUSDT unless it is named, and its price is 60,000.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import AsyncExitStack

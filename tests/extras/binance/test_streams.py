@@ -1,7 +1,5 @@
 """Market streams: subscriptions, and what each stream tells."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -1,7 +1,5 @@
 """Tickers of other windows than 24 hours, the status of symbols, and reference prices."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

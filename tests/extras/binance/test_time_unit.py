@@ -1,7 +1,5 @@
 """Times in microseconds: in every answer and event, and nowhere else."""
 
-from __future__ import annotations
-
 import pytest
 from websockets.asyncio.client import connect
 from websockets.exceptions import InvalidStatus

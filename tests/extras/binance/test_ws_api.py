@@ -1,7 +1,5 @@
 """The same requests over a WebSocket."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import json

@@ -1,7 +1,5 @@
 """A client of /ws-api/v3."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from contextlib import asynccontextmanager

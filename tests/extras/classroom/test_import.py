@@ -1,7 +1,5 @@
 """`raftbook account import` against a node that requires keys."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

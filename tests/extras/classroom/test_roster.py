@@ -1,7 +1,5 @@
 """Rosters as people keep them."""
 
-from __future__ import annotations
-
 import re
 from decimal import Decimal
 from functools import partial

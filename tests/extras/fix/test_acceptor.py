@@ -1,7 +1,5 @@
 """The interface on sockets, before a real node."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

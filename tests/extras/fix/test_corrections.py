@@ -1,7 +1,5 @@
 """A trade that an operator takes back, and the limit on positions."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine.corrections.adjustments import with_trade

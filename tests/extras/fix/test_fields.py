@@ -1,7 +1,5 @@
 """Fields that a request may have beside those of its order, and fields that answers repeat."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -5,8 +5,6 @@ of trades (J) or halts of single orders (K). An order that has ended stays so, w
 In A.1.b, the order is expired where FIX has done for day, since it never trades again.
 """
 
-from __future__ import annotations
-
 from inspect import isawaitable
 
 import pytest

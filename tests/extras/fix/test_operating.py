@@ -1,7 +1,5 @@
 """An operator lists, ends, resets and forgets sessions, and sees them in the status and in the metrics."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """Requests go through the tables and the real engine, and come back as reports."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

@@ -1,7 +1,5 @@
 """The rules of a session as scripts. `>` is what the client sends, `<` what it must get next, and `+` passes time."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

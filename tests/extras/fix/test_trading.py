@@ -1,7 +1,5 @@
 """Trading and drop copy sessions on sockets, before real nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import time

@@ -1,7 +1,5 @@
 """The check at the end of every trial, on a true history that was falsified: it must see each lie."""
 
-from __future__ import annotations
-
 import copy
 import itertools
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Binance's weights and limits, in virtual time."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

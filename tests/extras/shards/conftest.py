@@ -1,7 +1,5 @@
 """Two shards, each a node in memory, and a gateway in front of both, in one process and without a socket."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import httpx2

@@ -1,7 +1,5 @@
 """Batches taken apart by shard, and put together again."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.errors import BusyError, InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError

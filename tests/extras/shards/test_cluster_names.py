@@ -1,7 +1,5 @@
 """A gateway trades only at the cluster that its map names."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """The command line at a gateway, which has no nodes of its own."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The gateway over HTTP: every request reaches the shard that it concerns, and what comes back is that shard's word."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import cbor2

@@ -1,7 +1,5 @@
 """The gateway as a server of its own: who may reach it, what it tells of itself, and shards that come while it runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

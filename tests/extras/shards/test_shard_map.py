@@ -1,7 +1,5 @@
 """Where a command goes, said by its own fields."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """The gateway's WebSocket: subscriptions and order entry reach their shards, and outlive what leads there."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack
 from typing import NamedTuple

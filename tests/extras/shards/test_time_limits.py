@@ -4,8 +4,6 @@ The link is a real TCP proxy. Time passes when a test says so. The log time of a
 machine's clock, so a limit that came from the gateway's own clock would never pass.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Schedules and contracts through a gateway."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.client import RaftbookClient, paging

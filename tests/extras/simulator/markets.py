@@ -1,7 +1,5 @@
 """Simulated clusters that trade ACME."""
 
-from __future__ import annotations
-
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command

@@ -1,7 +1,5 @@
 """Clusters in which a wall clock is wrong: log time stays right, whoever leads."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.vocabulary.commands import CancelAll

@@ -1,7 +1,5 @@
 """A process is killed just before a certain kind of thing, with its power or without, and comes back unharmed."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.extras.simulator.world.cluster import SimulatedCluster

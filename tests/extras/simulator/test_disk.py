@@ -1,7 +1,5 @@
 """The simulated disk: that it does what a real one does, and fails as a real one fails."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A node whose memory is damaged is found out by the others' digests, halts, keeps the evidence and can be rebuilt."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

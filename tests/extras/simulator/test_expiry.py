@@ -1,7 +1,5 @@
 """Orders that expire in a simulated cluster with nothing else to do: who logs it, when, and what the others see."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.vocabulary import split_entry

@@ -1,7 +1,5 @@
 """The feature level of new clusters, and how it is raised in those from before there were levels."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 
 import pytest

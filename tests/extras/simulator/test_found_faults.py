@@ -1,7 +1,5 @@
 """What random lives have found, mostly in the simulator's own checks. Each is a scenario that needs no workload."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

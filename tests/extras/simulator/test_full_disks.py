@@ -1,7 +1,5 @@
 """Disks that fill up in a simulated cluster: who is sent what, who leads, who takes orders; and how it ends."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.replication.network.messages import SnapshotChunk

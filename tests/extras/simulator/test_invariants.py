@@ -1,7 +1,5 @@
 """What the simulator checks, while it happens and at the end, is seen when it goes wrong."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.replication.journal import Journal

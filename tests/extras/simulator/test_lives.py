@@ -1,7 +1,5 @@
 """Random lives of a cluster (raftbook.extras.simulator.life), each checked all along and to its end."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

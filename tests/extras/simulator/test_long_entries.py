@@ -1,7 +1,5 @@
 """Entries with much work in a simulated cluster: they are cut, and an uncross that cannot be cut keeps its leader."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.member.replica import Replica

@@ -1,7 +1,5 @@
 """Months pass in a simulated life."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.extras.simulator.life import live

@@ -1,7 +1,5 @@
 """Lives of a large venue whose references get lost (raftbook.extras.simulator.payment_life)."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.extras.simulator.campaign import run_campaign

@@ -1,7 +1,5 @@
 """A step that breaks a rule of Raft is seen at once, before it does any harm. So is a stale linearizable read."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, VoteReply, VoteRequest

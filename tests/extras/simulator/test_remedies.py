@@ -1,7 +1,5 @@
 """Each remedy switched off is found out."""
 
-from __future__ import annotations
-
 import inspect
 import subprocess
 import sys

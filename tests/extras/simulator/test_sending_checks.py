@@ -1,7 +1,5 @@
 """The checks of senders pass a true account of a call, and notice each false one."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

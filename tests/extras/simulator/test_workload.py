@@ -1,7 +1,5 @@
 """The exotic part of the order flow: every kind of command comes, most are accepted, and without it nothing changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 from hashlib import blake2b
 from itertools import islice

@@ -1,7 +1,5 @@
 """The JSON that contract and code agree on: exact numbers, fixed names, and errors that say what to do."""
 
-from __future__ import annotations
-
 import json
 import re
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The JSON of a report says what the objects of its execution say."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from decimal import ROUND_HALF_UP, Decimal

@@ -1,7 +1,5 @@
 """The one rule for times that people and programs write."""
 
-from __future__ import annotations
-
 from datetime import UTC, date, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Whose an event is. The logs have every kind of event."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import Struct
 

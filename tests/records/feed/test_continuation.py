@@ -5,8 +5,6 @@ snapshots and remembers little. Subscribers move between them at any moment, in 
 well, and name what they saw last.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

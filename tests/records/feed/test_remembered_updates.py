@@ -1,7 +1,5 @@
 """The feed remembers a limited number of events, and makes updates only for those who read them."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -1,7 +1,5 @@
 """A history that can be counted by hand: the entry at log index N has trade N, with a fee of 1. A day has four."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Writes a history as release ec4beca does. tests/system/test_rolling_upgrade.py runs that release itself."""
 
-from __future__ import annotations
-
 import sqlite3
 import zlib
 from contextlib import closing

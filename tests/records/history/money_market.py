@@ -1,7 +1,5 @@
 """A seeded flow with lists, used client order ids, orders for an amount, transfers, all fees, and contracts."""
 
-from __future__ import annotations
-
 from functools import cache
 from random import Random
 

@@ -1,7 +1,5 @@
 """A market that was played, and what its history must be: told by the exchange itself, and not by its events' bytes."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.engine.exchange import Exchange

@@ -1,7 +1,5 @@
 """The process of the history in virtual time, and the node's end of its socket."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from operator import attrgetter
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 `pytest --rewrite`, in one process, writes them anew. Read the diff: a story is a specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import difflib
 import re

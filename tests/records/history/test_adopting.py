@@ -1,7 +1,5 @@
 """An adopted file gives only what it has whole, and only what belongs to this log."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """An old history: it costs no more for ended instruments, warns before it is full, and keeps its totals and days."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from contextlib import closing
 from functools import cache

@@ -1,7 +1,5 @@
 """Candles leave out busted trades, whenever and however the history learns of the bust."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from random import Random
 

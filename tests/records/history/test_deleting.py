@@ -1,7 +1,5 @@
 """The limits delete no more than they must. Totals and daily candles stay right, or say that they are unknown."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import msgspec

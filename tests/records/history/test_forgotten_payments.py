@@ -1,7 +1,5 @@
 """Every kind of payment is a duplicate after the table has forgotten it: through the real index, late or in time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

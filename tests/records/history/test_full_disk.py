@@ -1,7 +1,5 @@
 """The history on a full disk says what it can free, and frees it."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

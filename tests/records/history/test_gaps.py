@@ -1,7 +1,5 @@
 """The history knows exactly which entries it lacks, and fills them without counting a trade twice."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from itertools import combinations_with_replacement, groupby, product
 

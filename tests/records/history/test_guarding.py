@@ -3,8 +3,6 @@
 A line with ">" goes to the process, and one with "<" comes from it. A line with "=" is its state, after each change.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import sqlite3

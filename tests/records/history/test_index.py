@@ -1,7 +1,5 @@
 """The index finds what a look at every item finds, and its work does not grow with the history."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 import tempfile

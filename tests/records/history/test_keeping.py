@@ -1,7 +1,5 @@
 """Only the operator's limits delete past trades."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing, contextmanager

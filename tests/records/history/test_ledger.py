@@ -1,7 +1,5 @@
 """A ledger has the balances of the exchange, or none, whatever has happened to the file."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import closing
 from random import Random

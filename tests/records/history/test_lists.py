@@ -1,7 +1,5 @@
 """Lists, client order ids that are used again, and orders that run out of book, as the history tells of them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import closing
 

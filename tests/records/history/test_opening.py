@@ -1,7 +1,5 @@
 """A history's file that cannot be opened is not damaged: the process reports why, keeps the file, and tries again."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

@@ -1,7 +1,5 @@
 """The process of the history, as the node at the other end of its socket sees it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sqlite3

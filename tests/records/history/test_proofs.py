@@ -1,7 +1,5 @@
 """A file counts only as far as a proof, a mark or a witness ties it to the node's log."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

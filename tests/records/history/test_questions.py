@@ -1,7 +1,5 @@
 """Whatever is asked of the history is what the exchange did, in blocks and before."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import threading

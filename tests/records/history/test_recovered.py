@@ -1,7 +1,5 @@
 """A file from SQLite's `.recover` fills gaps. A part that it calls complete has exactly the items of the log."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

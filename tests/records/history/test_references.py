@@ -1,7 +1,5 @@
 """The index of references never says "not there" for a payment of the last 30 days, and never finds a false one."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """A damaged file gives all that is sound, names exactly what is lost, and stays until that is restored."""
 
-from __future__ import annotations
-
 import sqlite3
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Both ways to read the bytes of events give the same."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import example, given

@@ -1,7 +1,5 @@
 """What a schedule causes has the time of its step, and not that of its entry."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """The last candle of a full page is whole, also if its trades lie in several blocks."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

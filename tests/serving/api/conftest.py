@@ -1,7 +1,5 @@
 """The interface /v1 of a node in memory, and its clients."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Corrections, dividends and questions at /v1. Every answer is also held against OpenAPI."""
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock
 
 import cbor2

@@ -1,7 +1,5 @@
 """What follows the events of a contract: history, feeds, binary reports and metrics. Its floor is below zero."""
 
-from __future__ import annotations
-
 from raftbook.client.transport.binary import AnswerReader
 from raftbook.records.feed import AccountBalances, AccountPositions, MarketChannel
 from raftbook.records.feed.accounts import is_public

@@ -1,7 +1,5 @@
 """The node names the trades from which the engine gets the last price after a correction."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.queries import markets

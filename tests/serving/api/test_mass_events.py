@@ -1,7 +1,5 @@
 """What clients see when one entry of the log takes seconds, or has very many events."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """GET /v1/needs: any node lists what each node needs, also without a majority."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from datetime import UTC, datetime

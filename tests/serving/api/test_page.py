@@ -1,7 +1,5 @@
 """The page's files, and which pages may call a node."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """A node that has the only copy of past trades refuses new orders before it would lose them. All else goes on."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

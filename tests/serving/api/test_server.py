@@ -1,7 +1,5 @@
 """The gateway behind a real server and a real socket: what only shows on the wire."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from datetime import UTC, datetime, timedelta

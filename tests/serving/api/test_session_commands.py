@@ -1,7 +1,5 @@
 """Only nodes make the commands of FIX sessions. No client can submit one, but a client can read its report."""
 
-from __future__ import annotations
-
 import inspect
 import json
 

@@ -1,7 +1,5 @@
 """A stamped command can be sent again through any interface and node. It runs once, and each copy gets its report."""
 
-from __future__ import annotations
-
 from contextlib import AsyncExitStack, asynccontextmanager
 
 import httpx2

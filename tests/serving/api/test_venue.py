@@ -1,7 +1,5 @@
 """Schedules, contracts and what an operator reads. Every answer is also held against OpenAPI."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 import pytest

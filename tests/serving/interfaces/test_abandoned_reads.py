@@ -1,7 +1,5 @@
 """A search in the history ends when its client is gone."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from urllib.parse import urlsplit

@@ -1,7 +1,5 @@
 """A node whose Binance API is off says how to switch it on."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 from websockets.asyncio.client import connect

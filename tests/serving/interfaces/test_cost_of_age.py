@@ -4,8 +4,6 @@ The work is how often an ended instrument is looked at. The engine counts this i
 The reads come from the tables of endpoints and channels.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The work is the number of Python lines that run, in the gateway, the engine and the history.
 """
 
-from __future__ import annotations
-
 import sys
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Instruments that have ended: in lists, by name, and after they are archived."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """The same rules hold at every interface. A new one adds its class to traders.py, and its feed to SUBSCRIBERS."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import socket

@@ -1,7 +1,5 @@
 """Binance's and FIX's answers to a mass cancel of more orders than one entry ends at feature level 5."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The report of a command with very many events is shortened, and says where the history has the rest."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """In a venue with many markets and accounts, one user's reads cost no more, and an operator's run in short steps."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """The same few actions at each interface. An outcome has raftbook's own words, whatever the interface calls it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING

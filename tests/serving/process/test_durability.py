@@ -1,7 +1,5 @@
 """The configured durability reaches the disk of a real node."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 
 import pytest

@@ -1,7 +1,5 @@
 """A client, an instance and a node load no extra that they do not use, nor what only the others need."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

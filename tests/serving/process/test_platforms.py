@@ -1,7 +1,5 @@
 """What differs on a slow Python, on Alpine and on macOS. The tests imitate these."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from types import SimpleNamespace

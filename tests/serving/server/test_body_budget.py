@@ -1,7 +1,5 @@
 """All clients together have a bounded number of bytes in a node's memory, however many there are, and however slow."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """What is read past the WebSocket library is what the library would have read, whatever comes, in whatever pieces."""
 
-from __future__ import annotations
-
 import asyncio
 from itertools import pairwise
 from typing import NamedTuple

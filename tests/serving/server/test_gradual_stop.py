@@ -1,7 +1,5 @@
 """A node that stops hands over the lead, serves its open connections, and sends them away a few at a time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
 

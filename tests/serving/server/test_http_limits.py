@@ -1,7 +1,5 @@
 """What a client can do to a node's HTTP port: nothing lasts, nothing grows, and everybody else is served."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """A node's HTTP is that of RFC 9110 and RFC 9112, so ordinary clients work as they are."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """An address at its limit of connections gets a new one in place of its HTTP connection that has been idle longest."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

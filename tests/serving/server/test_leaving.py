@@ -1,7 +1,5 @@
 """How a node's HTTP server leaves: what a client could send before it knew is answered, and subscribers are told."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A frame that is written in place is the one that the library writes."""
 
-from __future__ import annotations
-
 from librt.strings import BytesWriter
 from websockets.frames import Frame, Opcode
 

@@ -1,7 +1,5 @@
 """The timer of the stream, on the loop that nodes run."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

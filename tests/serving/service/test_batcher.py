@@ -1,7 +1,5 @@
 """Requests with a single command share one way into the node."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import weakref

@@ -1,7 +1,5 @@
 """A node that learns of a change from a snapshot serves the same as a node that has executed it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, asynccontextmanager
 from unittest.mock import patch

@@ -1,7 +1,5 @@
 """Subscribers get every update once, even if something happens during a snapshot, a catch-up or a delivery."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

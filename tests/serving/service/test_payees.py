@@ -1,7 +1,5 @@
 """A key for some accounts cannot open accounts without limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.errors import ProblemError

@@ -1,7 +1,5 @@
 """The limits of stamps and senders at one node, each at its very edge."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine.state.senders import SenderRow

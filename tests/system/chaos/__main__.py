@@ -14,8 +14,6 @@ their disks, and the story. The same seed draws the same faults again on every m
 processes is theirs, so a rare find may need the seed more than once.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

@@ -5,8 +5,6 @@ a command into such a place, in which nothing outside can be harmed and which ta
 ends. Root may make one, and on many systems everybody, by way of a user namespace.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The hand that does to a cluster what a schedule says, and sets right afterwards what does not heal by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager

@@ -3,8 +3,6 @@
 It knows what was done to each process, so that it can tell an end that is explained from one that is not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The client's end of a FIX trading session. It keeps its numbers from node to node, as FIX engines do."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

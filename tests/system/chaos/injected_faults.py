@@ -6,8 +6,6 @@ clock fail with EINVAL while the wall clock is set ahead; fiu-run's failing writ
 and it cannot delay a sync.
 """
 
-from __future__ import annotations
-
 import errno
 import mmap
 import shutil

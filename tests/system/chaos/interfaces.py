@@ -1,7 +1,5 @@
 """The adapters with which chaos trades through the other interfaces."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Mapping

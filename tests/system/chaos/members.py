@@ -1,7 +1,5 @@
 """Nodes that join, get a vote and are removed, by the commands of an operator, whatever else goes on."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import TYPE_CHECKING, Final

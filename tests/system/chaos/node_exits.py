@@ -4,8 +4,6 @@ A node that halts keeps its promise, where something made it halt. Nothing here 
 differ, so a node that says so has found a bug; one that says nothing has one as well.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Final

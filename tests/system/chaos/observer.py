@@ -1,7 +1,5 @@
 """What must hold at every moment, held to what the nodes say while everything goes wrong."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 

@@ -1,7 +1,5 @@
 """What one seed of chaos came to."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field
 

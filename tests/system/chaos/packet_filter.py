@@ -1,7 +1,5 @@
 """Packets that get lost on their way, by port: rules of iptables and tc, for a network of our own alone."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Literal

@@ -1,7 +1,5 @@
 """The promises about a node that was removed in its absence, and then came back. They are checked against the logs."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftbook.cluster.offline import StoredNode

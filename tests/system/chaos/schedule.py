@@ -5,8 +5,6 @@
 Swarm style: each seed switches its own set of kinds on, since some bugs show only where others' faults keep still.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from enum import StrEnum

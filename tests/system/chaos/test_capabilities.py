@@ -1,7 +1,5 @@
 """What chaos can do on this machine, done once by itself; what it cannot is skipped here, with the reason."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

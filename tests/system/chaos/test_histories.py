@@ -1,7 +1,5 @@
 """Past trades survive faults of disks and histories, and the manual's ways bring back those of an unreadable file."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

@@ -1,7 +1,5 @@
 """Each fault reaches a Python process while it runs, reaches the files of its folder alone, and ends again."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

@@ -3,8 +3,6 @@
 The exchange keeps only 50 references here, and `max_bytes` removes the first payments from every history.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

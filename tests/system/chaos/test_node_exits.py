@@ -1,7 +1,5 @@
 """Which ends of a node are explained, and which are finds."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """What nodes must never say, alone or together."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.system.chaos.observer import Observer

@@ -3,8 +3,6 @@
 The exchange keeps only 50 references here, so nearly each repeat is known only to the histories.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What a seed draws: the same each time and everywhere, varied from seed to seed, and never what would be unfair."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A small disk of its own, which can be filled without harm to anybody; for mounts of our own alone."""
 
-from __future__ import annotations
-
 import subprocess
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ Each participant has an address, a key, a live book and a session, and sends an 
 is made the leader and killed, and all send an order at once. A participant is back when its book has that order.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import ipaddress

@@ -1,7 +1,5 @@
 """Gives a participant its own address. `python -m tests.system.crowd.own_address ADDRESS ...` runs `raftbook ...`."""
 
-from __future__ import annotations
-
 import socket
 import sys
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """A crowd that two cores hold in real time. `python -m tests.system.crowd --help` shows how to run a larger one."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

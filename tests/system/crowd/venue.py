@@ -1,7 +1,5 @@
 """Three nodes as `raftbook init` writes them, and the shipped HAProxy. They need a network namespace of their own."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

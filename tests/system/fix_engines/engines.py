@@ -4,8 +4,6 @@ An engine tells what happens in lines. `logon` is a Logon that has succeeded, `g
 `admin|…` a message of the session that it receives, and `sent|…` one that it sends.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

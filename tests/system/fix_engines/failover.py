@@ -4,8 +4,6 @@ Two traders and a drop copy run. At the end, their reports are compared with the
 was lost or doubled, each request had one answer, and nobody sent a Reject.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

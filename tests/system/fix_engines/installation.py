@@ -4,8 +4,6 @@
 `.ci/install-test-tools` installs on Debian.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

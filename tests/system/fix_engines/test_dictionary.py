@@ -1,7 +1,5 @@
 """The declaration of fields, against the dictionary of FIX 4.4."""
 
-from __future__ import annotations
-
 from xml.etree import ElementTree as ET
 
 import pytest

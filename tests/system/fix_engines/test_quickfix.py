@@ -1,7 +1,5 @@
 """QuickFIX, unchanged and with validation, against three real nodes. It has the settings of the manual."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """jspurefix and simplefix, unchanged, against three real nodes that require keys and TLS."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

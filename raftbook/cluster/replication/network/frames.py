@@ -11,8 +11,6 @@ stores what it receives permanently in its log. Therefore each frame has a stron
 The epoch ensures that bytes of an earlier connection are never mistaken for bytes of this one.
 """
 
-from __future__ import annotations
-
 import struct
 from functools import lru_cache
 from typing import Final

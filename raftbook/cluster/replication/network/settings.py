@@ -5,8 +5,6 @@ one unprotected node would expose the whole cluster. Other differences are only 
 changed node by node. This catches mistakes. It cannot stop a node that lies about its settings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -20,8 +20,6 @@ even on a full disk. Such writes pass `may_use_reserve`, which shrinks the reser
 so that whatever filled the disk cannot take all of it at once. storage_space.py refills it.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -21,8 +21,6 @@ may leave intact records after a hole. But if an intact record says that the bro
 cannot explain them.
 """
 
-from __future__ import annotations
-
 import struct
 from bisect import bisect_right
 from collections.abc import Iterator

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Creates, writes and reads the segment files of the write-ahead log. write_ahead_log.py has the rules."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -15,8 +15,6 @@ It is written under a name that ends in `.tmp`, synced, and renamed (snapshot_st
 name was whole and durable once, and a crash never explains damage in it.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from dataclasses import dataclass

@@ -18,8 +18,6 @@ entries. It is removed with its snapshot, and is never sent to a peer.
 then calls `accept`, and removes the superseded snapshots in a thread. `adopt` does both at once.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from typing import Final

@@ -15,8 +15,6 @@ A node that starts on a full disk lends most of its reserve file for a while. Th
 file, and to shrink it.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftbook.cluster.replication.storage.disk import RESERVE_STEP_BYTES, Disk

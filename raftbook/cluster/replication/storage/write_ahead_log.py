@@ -33,8 +33,6 @@ last segment, or the very last batch is damaged and no MARK follows it. A loss o
 the process: after a failed sync nothing is known about the file.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftbook.cluster.replication.storage.disk import Disk, discard

@@ -3,8 +3,6 @@
 They do not parse a long answer. That would hold up the small requests, which are timed in the same process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -8,8 +8,6 @@ Ordinary clients use more CPU per request than a node does per order. So all req
 measurement, and answers are parsed only as far as needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """The inputs and results of a benchmark, and the orders that it sends."""
 
-from __future__ import annotations
-
 import math
 import os
 import platform
@@ -173,7 +171,7 @@ def percentiles(times_s: Sequence[float], prefix: str = "") -> dict[str, float]:
 def encoded_histogram(times_s: Sequence[float]) -> str:
     """Encodes the times, in microseconds, in HdrHistogram's standard base64 format."""
     try:
-        from hdrh.histogram import HdrHistogram
+        from hdrh.histogram import HdrHistogram  # noqa: PLC0415 (it is optional)
     except ImportError as error:
         raise BenchmarkFailedError("HdrHistogram is not installed; run: pip install hdrhistogram") from error
     histogram = HdrHistogram(1, _LONGEST_US, 3)

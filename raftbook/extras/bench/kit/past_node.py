@@ -1,7 +1,5 @@
 """Runs `raftbook` with a wall clock that begins `DAYS_AGO` in the past. Each SIGUSR1 moves it a day forward."""
 
-from __future__ import annotations
-
 import os
 import runpy
 import signal

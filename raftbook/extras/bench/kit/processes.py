@@ -1,7 +1,5 @@
 """Processes that benchmarks start and watch."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 This module must not import raftbook, whose `replication.syncobj` patches PySyncObj for a whole process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """What requests over HTTP and over WebSockets share."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from weakref import WeakValueDictionary

@@ -4,8 +4,6 @@
 HTTP and /ws-api both pass the parameters as strings: numbers and `true` as the client wrote them, lists as JSON.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from functools import lru_cache

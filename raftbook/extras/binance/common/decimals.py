@@ -4,8 +4,6 @@ Answers and events are built with the decimals of their instrument or asset. `wi
 sending, and finds the numbers by field name. It truncates extra decimals, so that no balance looks too high.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Errors with Binance's codes. Clients compare the messages, so we use Binance's wording wherever it exists."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

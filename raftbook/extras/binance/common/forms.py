@@ -1,7 +1,5 @@
 """Checks a request's parameters as strictly as Binance. Only a node with `[binance] exchange_info` does so."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Final

@@ -5,8 +5,6 @@ A signature covers only the parameters, so it is valid at every node. Resent ord
 an order without an id gets one derived from the signature, unless `[binance] strict` is set.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from base64 import b64decode, urlsafe_b64encode

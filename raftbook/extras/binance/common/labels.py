@@ -1,7 +1,5 @@
 """Stores in an order's `label` the request parameters that Binance echoes, but that the engine has no field for."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

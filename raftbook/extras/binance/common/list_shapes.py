@@ -1,7 +1,5 @@
 """Formats order lists (OCO, OTO) as Binance shows them. A list is passed as its orders, sorted by id."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftbook.extras.binance.common.shapes import MILLISECOND_NS

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Instruments, books, trades, candles and tickers as Binance shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ orders: no stop price, no display quantity, and no field from `_FIRST_LATER_FIEL
 order that has expired, or was affected by self-trade prevention, also takes the slow path.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

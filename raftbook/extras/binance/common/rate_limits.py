@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Counts requests and orders, and shows their limits as Binance does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol, final
 

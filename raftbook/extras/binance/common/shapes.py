@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Formats orders, fills and commissions as Binance shows them. Prices and quantities are decimal strings."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

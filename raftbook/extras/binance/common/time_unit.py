@@ -4,8 +4,6 @@ Answers and events are built with milliseconds. `in_microseconds` converts them 
 by field name. The precision is therefore still one millisecond.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final

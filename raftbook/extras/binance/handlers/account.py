@@ -1,7 +1,5 @@
 """Handlers of the requests for an account's trades, balances, fees and limits."""
 
-from __future__ import annotations
-
 import sys
 import zlib
 from typing import Final

@@ -1,7 +1,5 @@
 """Builds the responses to new orders and cancels from the engine's results. order_text.py has a fast path."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from raftbook.errors import NotReadyError, OutcomeUnknownError

@@ -1,7 +1,5 @@
 """Serves candles (klines). Like Binance, it returns one for every interval since the first trade, even if empty."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from itertools import islice

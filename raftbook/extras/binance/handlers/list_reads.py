@@ -1,7 +1,5 @@
 """Handlers of the requests that ask for the order lists of an account."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Handlers of the requests that place and cancel lists of orders."""
 
-from __future__ import annotations
-
 from raftbook.extras.binance.common import list_shapes, shapes
 from raftbook.extras.binance.common.calls import Call, Handler
 from raftbook.extras.binance.common.errors import (

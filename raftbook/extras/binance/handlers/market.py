@@ -1,7 +1,5 @@
 """Handlers of the requests about instruments, assets, books and trades."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, Literal
 

@@ -3,8 +3,6 @@
 Each order of a list has the parameters of a single order under other names, such as `abovePrice` for `price`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

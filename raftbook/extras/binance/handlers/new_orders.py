@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Translates the parameters of a new order into a command of the exchange."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 

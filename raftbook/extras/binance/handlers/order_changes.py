@@ -1,7 +1,5 @@
 """Handlers of the requests that cancel, replace or amend orders. They can take several steps."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Handlers of the requests for an account's orders, amendments and prevented self-trades."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections import deque

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Submits new orders and simple cancels, and builds their responses. The fast path of /ws-api also uses this."""
 
-from __future__ import annotations
-
 from typing import Final, final
 
 from msgspec import Raw

@@ -1,7 +1,5 @@
 """Declares every endpoint of the Binance API, with its HTTP route, its /ws-api method name and its parameters."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.binance.common.calls import (

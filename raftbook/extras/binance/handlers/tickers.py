@@ -3,8 +3,6 @@
 Every time window starts on a whole minute, since it is computed from candles.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

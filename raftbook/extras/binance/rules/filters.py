@@ -1,7 +1,5 @@
 """Checks orders against Binance's filters. Pure: the caller supplies the orders, the last price and the counts."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Formats the configured trading rules for the answers to `exchangeInfo` and `myFilters`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

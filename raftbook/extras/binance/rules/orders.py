@@ -1,7 +1,5 @@
 """Checks new orders and amendments against their symbol's Binance rules, using this node's current state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
 from typing import Final

@@ -4,8 +4,6 @@ A column's field comes from the user's `--column` first, then from the standard 
 the name. Keywords apply only if the standard names are not enough, so a new keyword cannot affect a readable file.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import zip_longest

@@ -12,8 +12,6 @@
 O(orders) memory.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Final

@@ -4,8 +4,6 @@ A log may be looser than a FIX session allows. It may have any separator, wrong 
 ClOrdID or symbol. This module turns such a line into a valid message.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final

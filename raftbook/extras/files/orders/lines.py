@@ -1,11 +1,9 @@
 """Splits bytes into lines, with bounded memory, and reads the lines as commands."""
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -19,7 +17,7 @@ from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS, decimal_text
 from raftbook.formats.json.repeated_fields import repeated_field
 from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
-Fields: TypeAlias = Mapping[str, object]
+type Fields = Mapping[str, object]
 
 MAX_LINE_BYTES: Final = 1 << 16
 """The maximum line length, far above any real command. Longer lines count as unreadable, which bounds memory."""

@@ -1,7 +1,5 @@
 """Points out no-break spaces and full-width characters in error messages, because they look like plain characters."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Users mistake them for order files. No `--column` advice is given, since it would turn past trades into orders.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

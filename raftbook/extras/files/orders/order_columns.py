@@ -1,7 +1,5 @@
 """Guesses which columns of a table hold the fields of orders, from their names and values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Final

@@ -9,8 +9,6 @@
 O(orders) memory: see `_Orders`.
 """
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Supports the conventions of other matching engines' input tables. They apply only in a replay, never on a venue."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

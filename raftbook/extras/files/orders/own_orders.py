@@ -1,7 +1,5 @@
 """Finds the order that a row cancels or replaces, among the earlier rows of its file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final

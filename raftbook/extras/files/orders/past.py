@@ -1,7 +1,5 @@
 """Recognises rows of a table that record the past: trades, and orders that have ended."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Reads a table of deposits, withdrawals and transfers. It guesses no column, `op`, payer or reference."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from decimal import Decimal

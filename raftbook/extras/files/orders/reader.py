@@ -1,7 +1,5 @@
 """Turns the bytes of a file into commands. The package's docstring lists the formats."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date
@@ -35,6 +33,7 @@ from raftbook.extras.files.orders.unpacking import Unpacker, check_size, may_be_
 from raftbook.formats.json import KeptConditions, command_from_json
 from raftbook.formats.json.typed.spellings import NUMBERS, is_word_of
 from raftbook.formats.json.typed.typed_numbers import is_number
+lazy from raftbook.extras.files.orders.workbooks import sheet_of_workbook
 
 _WHITE_SPACE: Final = b" \t\r\n"
 _FEWEST_CELLS: Final = 3
@@ -238,8 +237,6 @@ class OrderFileReader:
     def _sheet_of(self, text: bytes, notes: list[str]) -> Sheet:
         if not may_be_workbook(text):
             return sheet_of_text(text, lambda cells: fit(cells, self._named), " ")
-        from raftbook.extras.files.orders.workbooks import sheet_of_workbook  # noqa: PLC0415 (it takes long to import)
-
         return sheet_of_workbook(text, notes, self._sheet, self._named)
 
     def _lines_of(self, sheet: Sheet, notes: list[str]) -> Iterable[Line]:

@@ -1,7 +1,5 @@
 """The rows of a table, and how to get them from text with a delimiter between the columns."""
 
-from __future__ import annotations
-
 import csv
 import json
 import re

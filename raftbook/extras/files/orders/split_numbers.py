@@ -4,8 +4,6 @@ The later cells of such a row shift one column to the right. The evidence is a n
 too long. Evidence is ignored if rows that cannot be split show it too, for example when accounts are numbers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Reads lines from an open stream, and parses a line into a command."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from io import BufferedReader
 from typing import Final

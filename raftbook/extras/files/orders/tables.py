@@ -3,8 +3,6 @@
 Columns may stand in any order. An unknown column with values is refused, because it could change what the order means.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping

@@ -3,20 +3,17 @@
 Every line then ends with a line feed, whether the file has CR, CRLF or LF. The bytes of a workbook stay as they are.
 """
 
-from __future__ import annotations
-
 import codecs
 import zlib
 from collections.abc import Callable, Iterable, Iterator
 from io import IncrementalNewlineDecoder
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.files.texts import encoding_of
 
-if TYPE_CHECKING:
-    Step = Callable[[bytes, bool], Iterator[bytes]]
-    """A decoding stage: takes (the next bytes, whether they are the last), and yields the converted bytes."""
+type Step = Callable[[bytes, bool], Iterator[bytes]]
+"""A decoding stage: takes (the next bytes, whether they are the last), and yields the converted bytes."""
 
 _GZIP: Final = b"\x1f\x8b"
 _ZSTANDARD: Final = b"\x28\xb5\x2f\xfd"

@@ -6,8 +6,6 @@ safe here: expat limits entity expansion, and ElementTree loads no external enti
 
 # ruff: noqa: S314
 
-from __future__ import annotations
-
 import re
 import struct
 from bisect import bisect_right
@@ -15,18 +13,18 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from io import BytesIO, StringIO
 from itertools import groupby
-from typing import IO, TYPE_CHECKING, Final, TypeAlias
+from typing import IO, Final
 from xml.etree.ElementTree import Element, fromstring, iterparse
 from zipfile import ZipFile
+
+lazy import xlrd
+lazy from xlrd import Book
+lazy from xlrd.sheet import Sheet
 
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.files.orders.rows import ERROR_TEXT, cell_name, error_fault, place_of
 
-if TYPE_CHECKING:
-    from xlrd import Book
-    from xlrd.sheet import Sheet
-
-Range: TypeAlias = tuple[tuple[int, int], tuple[int, int]]
+type Range = tuple[tuple[int, int], tuple[int, int]]
 """A cell range: its first and last cell, each as (row, column) from 0."""
 
 _NO_RESULT: Final = "holds a formula without a result; recalculate the workbook in a spreadsheet program and save it"
@@ -402,8 +400,6 @@ def _fault_of_ods_cell(cell: Element) -> str:
 
 def _xls(data: bytes, sheet_name: str | None = None) -> tuple[Book, list[Sheet]]:
     """Opens an .xls file. Returns (workbook, [the named sheet]), or all sheets if no name is given."""
-    import xlrd  # noqa: PLC0415 (only this format needs it)
-
     try:
         book = xlrd.open_workbook(
             file_contents=data,
@@ -424,8 +420,6 @@ def active_in_xls(data: bytes) -> str:
 
 
 def in_xls(data: bytes, sheet_name: str) -> Unseen:
-    import xlrd  # noqa: PLC0415 (only this format needs it)
-
     unseen = Unseen()
     book, (sheet,) = _xls(data, sheet_name)
     codes = {key: one.format_str for key, one in book.format_map.items()}

@@ -1,7 +1,5 @@
 """Finds the sheet with the orders in a workbook. The calamine library reads values; unseen.py reads the rest."""
 
-from __future__ import annotations
-
 import re
 import struct
 import zlib

@@ -1,7 +1,5 @@
 """Batches of a few thousand raw rows. Working on whole columns is several times faster than on single rows."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Counts the irregular rows that are skipped or repaired, and refuses a file in which most rows are damaged."""
 
-from __future__ import annotations
-
 from collections import Counter
 from enum import Enum
 from typing import Final

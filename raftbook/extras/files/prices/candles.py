@@ -1,7 +1,5 @@
 """Checks candles in file order, and skips or repairs the irregular ones."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import islice
 from math import inf

@@ -1,7 +1,5 @@
 """Finds the columns with the time and the prices: by their names, or by the shape of the first row."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from itertools import permutations

@@ -1,7 +1,5 @@
 """Decides from a whole column whether a date such as 01/02/2024 begins with the day, the month or the year."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import date, timedelta
 from itertools import groupby, pairwise

@@ -1,7 +1,5 @@
 """Recognises the layouts that write a price as a whole number of small units."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

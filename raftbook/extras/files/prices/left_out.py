@@ -1,7 +1,5 @@
 """Checks the unused columns of a price file. One may show that the file mixes markets, or hold the time of day."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import pairwise

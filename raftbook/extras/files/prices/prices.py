@@ -1,7 +1,5 @@
 """Parses prices, with a decimal point or comma, and removes floating-point noise."""
 
-from __future__ import annotations
-
 import re
 from array import array
 from collections.abc import Sequence

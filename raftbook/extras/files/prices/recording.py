@@ -1,7 +1,5 @@
 """Reads a price file into a temporary binary file (the spool), and summarises its content."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress

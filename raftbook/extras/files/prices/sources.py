@@ -1,7 +1,5 @@
 """Reads the raw rows of a file: zip, gzip, delimited text, JSON, workbook, Feather or Parquet."""
 
-from __future__ import annotations
-
 import csv
 import json
 import re
@@ -18,6 +16,8 @@ from raftbook.extras.files.orders.rows import MOST_ROWS_BEFORE_NAMES, decoded, u
 from raftbook.extras.files.orders.streams import CHUNK_BYTES
 from raftbook.extras.files.orders.unpacking import ZIP, Unpacker, check_size, may_be_workbook
 from raftbook.extras.files.prices.batches import Batch, FaultError, unknown_form
+lazy from raftbook.extras.files.orders.unseen import PERCENT, UNCLEAR_PERCENT
+lazy from raftbook.extras.files.orders.workbooks import OF_DAMAGE, Workbook, percent
 
 Batches = Generator[Batch]
 
@@ -181,9 +181,6 @@ def _json_values(chunks: Iterator[bytes], *, is_array: bool) -> Iterator[list[An
 
 
 def _sheets(path: Path) -> list[Source]:
-    from raftbook.extras.files.orders.unseen import PERCENT, UNCLEAR_PERCENT  # noqa: PLC0415 (slow to import)
-    from raftbook.extras.files.orders.workbooks import OF_DAMAGE, Workbook, percent  # noqa: PLC0415 (as above)
-
     try:
         check_size(path.stat().st_size)
         book = Workbook(path.read_bytes())

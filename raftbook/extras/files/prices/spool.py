@@ -4,8 +4,6 @@ It has a header, and then records of floats in file order: a time and a price, o
 length is known only at the end of the input. So candles are expanded to single prices when the spool is read.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Parses symbols as they appear in exchange data and in file names."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A table of candles or trades, read as checked columns of numbers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import closing

@@ -3,8 +3,6 @@
 A time without a zone is in UTC.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

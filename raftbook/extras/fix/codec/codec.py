@@ -4,8 +4,6 @@
 There is no dictionary: a field is checked when it is read. Text is Latin-1, so each byte is one character.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable

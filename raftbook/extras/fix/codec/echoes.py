@@ -5,8 +5,6 @@ The route is the third-party routing fields, such as OnBehalfOfCompID. Both go i
 CompIDs, such as `fix:#=0123456789ab,115=FIRM`.
 """
 
-from __future__ import annotations
-
 import re
 from hashlib import blake2b
 from typing import Final, final

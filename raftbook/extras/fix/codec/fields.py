@@ -3,8 +3,6 @@
 A test compares these tables with the dictionary of the standard. Tags are strings, as in a message.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The values of MsgType (35) that raftbook reads or writes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 HEARTBEAT: Final = "0"

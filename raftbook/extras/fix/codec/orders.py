@@ -5,8 +5,6 @@ A field that is missing or badly formed raises FieldError. A request that is val
 raises RefusedError. The engine checks everything else.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple, final
 
 from mypy_extensions import mypyc_attr

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The tags that raftbook reads or writes, under their names in FIX 4.4."""
 
-from __future__ import annotations
-
 from typing import Final
 
 ACCOUNT: Final = 1

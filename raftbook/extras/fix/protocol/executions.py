@@ -5,8 +5,6 @@ The engine encodes the input as SessionReport, OrderState and Fill (vocabulary/e
 the tag numbers, because compiled code can then join the pieces in one step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, final
 

@@ -9,8 +9,6 @@ Also call `review` at `due_at_s` (a poll can set that to "now"), and after a log
 After the connection closes, keep calling `review` until `is_done` is true.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from functools import partial

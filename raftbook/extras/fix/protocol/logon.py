@@ -1,7 +1,5 @@
 """Parses a Logon. Its SenderCompID and TargetCompID together identify the session."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum

@@ -3,8 +3,6 @@
 Each subscription is a stateless channel that `Delivery` polls. The node's feed supplies each level's previous quantity.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import astuple, dataclass
 from enum import StrEnum

@@ -4,8 +4,6 @@ The values are separated by SOH, with backslash escapes for all but printable AS
 fields such as OnBehalfOfCompID may come first.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.fix.codec.codec import SOH

@@ -4,8 +4,6 @@
 A mark is a log command that says: from this MsgSeqNum on come reports (or else session messages, such as heartbeats).
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.fix.codec.codec import Numbered

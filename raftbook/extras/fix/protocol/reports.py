@@ -6,8 +6,6 @@ exceptions. Routing fields that are not in the Raft log are known only to the co
 resent reject lacks the OrderID once the engine has dropped that order's earlier reports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 

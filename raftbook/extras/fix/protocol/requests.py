@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Turns a FIX order request into a command for the Raft log, or a refusal. extras/fix/codec/orders.py parses it."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -6,8 +6,6 @@ others, such as heartbeats, and a resend skips them with a gap fill.
 If a method here makes the session wait, the implementation must poll the session again when the wait is over.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, Protocol
 

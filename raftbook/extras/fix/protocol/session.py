@@ -11,8 +11,6 @@ nothing overtakes a resend. The next message is handled only when all queued rep
 order of their requests, and a client that does not read cannot fill the memory.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """Answers order status requests. The answers are not stored, so they are never resent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Queues the commands ("steps") that one FIX connection submits to the Raft log. They are executed in order."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 

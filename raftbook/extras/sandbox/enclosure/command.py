@@ -1,7 +1,5 @@
 """Runs a command against a sandbox, as a shell would, and kills any processes that it leaves behind."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

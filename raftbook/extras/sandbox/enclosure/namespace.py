@@ -1,7 +1,5 @@
 """Moves this process into Linux namespaces of its own, without root. Its network has only a loopback interface."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

@@ -3,8 +3,6 @@
 It receives listening sockets over standard input, and exits when that closes. A passed socket stays in its namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

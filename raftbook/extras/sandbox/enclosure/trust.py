@@ -1,7 +1,5 @@
 """A temporary CA for Binance's host names, and the environment and the files through which programs trust it."""
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

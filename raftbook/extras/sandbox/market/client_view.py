@@ -1,10 +1,8 @@
 """The simulated traders' view of a market, built from client API reads. It sizes orders to fit their funds. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from fractions import Fraction
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.engine.trading.limits import instrument_of
 from raftbook.extras.sandbox.market.quoting import LEVEL_DOLLARS, SIGN, allowed_quantity
@@ -12,9 +10,7 @@ from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import MAX_INTEGER, MOST_FEE, Side, TradingStatus
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Book, Order
+lazy from raftbook.client.values.documents import Book, Order
 
 _LEVELS: Final = 10
 _QUOTES_IN_MONEY: Final = 50

@@ -1,7 +1,5 @@
 """Reads symbol rules and rate limits from a saved response of Binance's `exchangeInfo`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated, Final

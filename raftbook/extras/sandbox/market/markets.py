@@ -1,7 +1,5 @@
 """What a sandbox trades, what each asset is worth, and how much play money an account gets."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from decimal import Decimal

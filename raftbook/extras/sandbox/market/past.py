@@ -4,8 +4,6 @@ The last day's trades go through the engine. A new exchange starts at log time 0
 Older trades are only aggregated into candles, which is much faster.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping
 from random import Random

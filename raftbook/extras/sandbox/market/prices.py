@@ -3,8 +3,6 @@
 Each asset has a value. A symbol's price is the value of its base divided by that of its quote, so cross rates agree.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from decimal import Decimal

@@ -3,8 +3,6 @@
 Prices are integers in the instrument's units. A contract's prices are relative to its floor price.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from itertools import count

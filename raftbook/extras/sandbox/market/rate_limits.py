@@ -1,7 +1,5 @@
 """The `rateLimits` of Binance's `exchangeInfo`."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct, field

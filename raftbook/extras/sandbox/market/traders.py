@@ -3,8 +3,6 @@
 All their state is in the exchange, so any node can act for them. Prices are integers in the instrument's units.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import takewhile
 from random import Random

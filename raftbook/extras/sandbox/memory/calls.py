@@ -1,7 +1,5 @@
 """Calls the handlers of the /v1 API directly, without HTTP. Responses are encoded as JSON, just as on a node."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import lru_cache, partial
 from typing import Final

@@ -1,7 +1,5 @@
 """The exchange in memory, with the methods of the blocking client."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from copy import deepcopy
 from datetime import timedelta
@@ -12,7 +10,7 @@ from itertools import islice
 from math import isfinite
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 from msgspec import UNSET
 
@@ -36,9 +34,7 @@ from raftbook.extras.sandbox.memory.link import MemoryClient
 from raftbook.extras.sandbox.memory.loop import InlineLoop
 from raftbook.extras.sandbox.memory.market import Market
 from raftbook.extras.sandbox.memory.service import MemoryService
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 START: Final = "2026-01-01T00:00:00Z"
 _END_NS: Final = 9 * 10**18

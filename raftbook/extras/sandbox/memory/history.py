@@ -1,10 +1,8 @@
 """The history database of an in-memory exchange. It runs in the caller's thread, and answers at once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -19,8 +17,6 @@ from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Reader, Store
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
-
-_AnswerT = TypeVar("_AnswerT")
 
 _MOST_WAITING_BYTES: Final = 1 << 20
 """Events are buffered until a query comes, or until they reach this size. The store is much faster in batches."""
@@ -71,7 +67,7 @@ class MemoryHistory:
         if self._size_bytes > _MOST_WAITING_BYTES:
             self._caught_up()
 
-    async def ask(self, question: Query, kind: type[_AnswerT], *, timeout_s: float) -> _AnswerT:  # noqa: ARG002
+    async def ask[AnswerT](self, question: Query, kind: type[AnswerT], *, timeout_s: float) -> AnswerT:  # noqa: ARG002
         store = self._caught_up()
         if isinstance(question, ReferenceQuery):
             index = self._references = self._references or ReferenceIndex(store, None)

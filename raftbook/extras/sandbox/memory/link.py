@@ -1,10 +1,8 @@
 """The asynchronous client, adapted to call the API handlers directly instead of over HTTP and WebSockets."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import quote
 
 import httpx2
@@ -29,9 +27,7 @@ from raftbook.security.signing import CLUSTER_HEADER, CLUSTER_ID_HEADER, LOG_TIM
 from raftbook.serving.server.conversation import Begin
 from raftbook.serving.server.formats.media_types import JSON
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
-
-if TYPE_CHECKING:
-    from raftbook.client.values.documents import Report
+lazy from raftbook.client.values.documents import Report
 
 URL: Final = f"http://{NODE.api_address}"
 

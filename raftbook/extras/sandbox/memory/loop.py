@@ -5,18 +5,14 @@ timeouts and sleeps: the exchange has its own. asyncio's standard loop is not us
 """
 # ruff: noqa: SLF001 (an event loop needs these parts of asyncio)
 
-from __future__ import annotations
-
 import _signal  # type: ignore[import-not-found]  # `signal` wraps it in enums, which slow down every call.
 import asyncio
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftbook.client.blocking import Runner
-
-_T = TypeVar("_T")
 
 LONGEST_WAIT_S: Final = 120.0
 """A call raises TimeoutError after this many simulated seconds. Nothing outside the loop can end its wait."""
@@ -108,7 +104,7 @@ class InlineLoop(Runner):
     def is_running(self) -> bool:
         return not self._loop.is_closed()
 
-    def run(self, work: Coroutine[Any, Any, _T]) -> _T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Runs `work` and returns its result. Raises TimeoutError if it would wait for ever."""
         with self.lock, _CtrlCAfterwards():
             if self._loop.is_closed() or self._loop.is_running():
@@ -131,8 +127,8 @@ class InlineLoop(Runner):
                 "advance() first"
             )
 
-    def start(self, work: Coroutine[Any, Any, _T]) -> Future[_T]:
-        future: Future[_T] = Future()
+    def start[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        future: Future[T] = Future()
         try:
             future.set_result(self.run(work))
         except Exception as error:  # noqa: BLE001 (the future raises it)

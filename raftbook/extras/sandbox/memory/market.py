@@ -1,7 +1,5 @@
 """Runs the sandbox's traders on the clock of an exchange in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Stands in for a node in an in-memory exchange. Each submission is one log entry, and is executed at once."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType

@@ -1,7 +1,5 @@
 """Turns any name or API key into an account, and deposits its play money before the first read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from hashlib import sha256

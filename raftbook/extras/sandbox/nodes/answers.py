@@ -1,7 +1,5 @@
 """Builds the error responses of injected faults, for HTTP and for Binance's WebSocket API. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from raftbook.errors import ProblemError

@@ -1,7 +1,5 @@
 """Applies faults to the commands on raftbook's own WebSocket. Each counts as a `POST /v1/commands`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Binance's rules for an open WebSocket: its pings, how long it lasts, and how much a client may send."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Middleware between a WebSocket and its API handler. It funds new accounts, and applies limits and faults."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import re

@@ -3,8 +3,6 @@
 A new process's imports would dominate the time of a reset, and a forked process must not use SQLite on macOS.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

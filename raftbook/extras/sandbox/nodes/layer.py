@@ -1,7 +1,5 @@
 """Middleware in front of a sandbox's APIs: holds requests during a reset, applies faults, and opens accounts."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 import weakref

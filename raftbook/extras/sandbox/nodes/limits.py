@@ -1,7 +1,5 @@
 """Simulates Binance's limits on requests, orders and connections. All clients count as one IP address."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final

@@ -1,7 +1,5 @@
 """The process of a sandbox's node. It serves the controlling process (director.py), and exits with it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The service of a sandbox's node. It adds play money, book refills and clock faults to that of a normal node."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

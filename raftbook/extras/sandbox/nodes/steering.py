@@ -1,7 +1,5 @@
 """The /sandbox control API. It parses each request, and passes it to the controlling process (director.py)."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from decimal import Decimal

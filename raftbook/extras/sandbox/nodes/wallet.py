@@ -1,7 +1,5 @@
 """Serves the non-spot Binance endpoints that programs need: the wallet, and empty futures and margin markets."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Final

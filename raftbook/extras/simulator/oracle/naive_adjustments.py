@@ -3,8 +3,6 @@
 Corrections, dividends and refunds are "adjustments". Each is first tried on the balances, to see whose debt would grow.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from fractions import Fraction
 from itertools import count, product

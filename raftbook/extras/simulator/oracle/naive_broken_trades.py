@@ -1,7 +1,5 @@
 """How the reference engine changes the last price and the stops when a trade is busted (SEMANTICS.md, rule 66)."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.simulator.oracle.naive_contracts import width_of

@@ -1,7 +1,5 @@
 """The reference engine's calendar. A "local second" counts from 1970-01-01 00:00 in the schedule's time zone."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The reference engine's prediction-market contracts: order collateral, positions and payouts."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

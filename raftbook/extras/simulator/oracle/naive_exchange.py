@@ -20,8 +20,6 @@ keeps everything in lists, which it searches linearly. It leaves out the text of
 Each command costs O(orders known) or more, so this is for logs of a few thousand commands.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The reference engine's payments from level 9 on: references, lists of transfers, and holds (rules 80 to 88)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """The reference engine's account limits: open orders, and an allowance for costly work (SEMANTICS.md, 58 to 60)."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from math import ceil
 

@@ -1,7 +1,5 @@
 """The reference engine's matching: incoming orders, the stops that their trades trigger, and auctions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The reference engine's API keys and cluster nodes, each kept in a list in order of creation."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.extras.simulator.oracle.naive_records import NaiveRecords, refuse_unless

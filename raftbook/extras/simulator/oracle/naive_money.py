@@ -1,7 +1,5 @@
 """The reference engine's balances, fees and transfers. Held amounts are recomputed from the orders each time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from fractions import Fraction

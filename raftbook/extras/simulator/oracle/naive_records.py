@@ -1,7 +1,5 @@
 """The reference engine's state (orders and books, in plain lists) and the helpers that emit its events."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The reference engine's trading schedules. Each instrument's next scheduled step is recomputed every time."""
 
-from __future__ import annotations
-
 from enum import IntEnum, auto
 from itertools import pairwise
 

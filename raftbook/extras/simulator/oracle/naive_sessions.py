@@ -1,7 +1,5 @@
 """The reference engine's FIX sessions. Each stores all reports and ClOrdIDs, and computes which are still kept."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, Final
 

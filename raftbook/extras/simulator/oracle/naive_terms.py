@@ -1,7 +1,5 @@
 """The reference engine's validation of new and replaced orders, lists and instruments."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final

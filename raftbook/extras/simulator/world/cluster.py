@@ -8,8 +8,6 @@
 The seed alone decides what happens, whatever Python's hash seed is. So a seed is enough to report a bug.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NoReturn, Self
 

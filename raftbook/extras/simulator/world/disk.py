@@ -13,8 +13,6 @@ Only its settings and the `Random` that is passed in decide what happens, so a s
 | a file is replaced or deleted | `put`, `vanish` |
 """
 
-from __future__ import annotations
-
 import copy
 import errno
 import os

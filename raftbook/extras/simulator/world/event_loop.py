@@ -1,7 +1,5 @@
 """The event loop of one simulated process. Its callbacks are actions of the cluster's scheduler."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

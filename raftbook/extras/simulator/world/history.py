@@ -1,7 +1,5 @@
 """Runs a node's history database and log replay in the simulator, not in child processes. The database file is real."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Callable

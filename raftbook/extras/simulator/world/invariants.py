@@ -28,8 +28,6 @@ An InvariantError ends the run at the moment of the fault, when its cause can st
 executes the whole log again.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass

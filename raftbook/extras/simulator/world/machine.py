@@ -1,7 +1,5 @@
 """The state of a simulated node, as the network and the checks see it."""
 
-from __future__ import annotations
-
 import random
 from abc import ABC, abstractmethod
 from collections import deque

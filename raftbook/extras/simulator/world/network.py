@@ -9,8 +9,6 @@ Links are between machines. A machine is named after its node, unless an operato
 node id. A peer then talks to the process that started last, as the real transport does.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Its process can be killed at any *crash point*: before a disk operation, a message send, or applying an entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Checks a log's payments by their events alone. It knows nothing of tables of references, or of searches."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from raftbook.vocabulary.events import Event, HoldEvent, TransferEvent, TransferListEvent, WaiverEvent

@@ -1,7 +1,5 @@
 """The simulated transport, writer thread and child processes of a node. They hold none of the node's logic."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -15,8 +15,6 @@ and call none of the code under test. They take O(1) for each message and each e
   than a leader has told it. All nodes commit the same entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple

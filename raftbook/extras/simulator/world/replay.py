@@ -5,8 +5,6 @@ The real engine must reproduce the nodes' digests and states, and the responses 
 write the same public market data (the tape), and a `Mirror` must be able to rebuild the books from it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import zip_longest

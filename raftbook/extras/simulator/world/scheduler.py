@@ -1,7 +1,5 @@
 """Schedules actions in virtual time, in one thread."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable
 from itertools import count

@@ -1,7 +1,5 @@
 """The settings of a simulated cluster."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftbook.cluster.intake import IntakeLimits

@@ -1,11 +1,9 @@
 """What all nodes of a simulated cluster share: time, the network, and the record of what happened."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 from collections import Counter
-from typing import Generic, TypeVar
+from typing import Generic, TypeVar  # noqa: TID251 (see Surroundings)
 
 from raftbook.cluster.replication.network.messages import Message, encode
 from raftbook.extras.simulator.world.machine import Machine

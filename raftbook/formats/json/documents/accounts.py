@@ -1,7 +1,5 @@
 """The document types of reports, fills, account balances and the ranking."""
 
-from __future__ import annotations
-
 from typing import Literal, NotRequired, TypedDict
 
 from raftbook.formats.json.documents.records import Balance, Event, Hold, Order, Position, SideName

@@ -1,7 +1,5 @@
 """The document types of books, candles, tickers and timetables."""
 
-from __future__ import annotations
-
 from typing import NotRequired, TypedDict
 
 from raftbook.formats.json.documents.records import Schedule, SideName, TradingStatusName

@@ -1,7 +1,5 @@
 """The document types of the cluster, its FIX sessions and its alerts."""
 
-from __future__ import annotations
-
 from typing import Literal, NotRequired, TypedDict
 
 from raftbook.formats.json.documents.records import ClusterNode

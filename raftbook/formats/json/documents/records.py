@@ -1,7 +1,5 @@
 """The generated document types, such as orders and events, and the hand-written types that they contain."""
 
-from __future__ import annotations
-
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict
 
 from raftbook.formats.json.documents.values import DecimalText, Digest, SignedDecimalText

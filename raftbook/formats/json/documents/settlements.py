@@ -1,7 +1,5 @@
 """The document types of questions, payouts and dry runs."""
 
-from __future__ import annotations
-
 from typing import Literal, NotRequired, TypedDict
 
 from raftbook.formats.json.documents.accounts import AccountAmount

@@ -1,7 +1,5 @@
 """The types of single fields, with their JSON Schema."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

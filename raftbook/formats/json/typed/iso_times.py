@@ -1,9 +1,8 @@
 """Times as ISO 8601 text for people and spreadsheets, exact to the nanosecond in both directions."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
+lazy from datetime import UTC, datetime, timedelta
 
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -23,8 +22,6 @@ _EXAMPLE: Final = "write a time such as 2026-11-30T16:00:00Z, or nanoseconds sin
 
 def iso_time(timestamp: int) -> str:
     """Nanoseconds since the epoch as `2026-11-30T16:00:00.5Z`, with as many decimals as it needs."""
-    from datetime import UTC, datetime  # noqa: PLC0415 (most commands need no time)
-
     seconds, nanoseconds = divmod(timestamp, _NS_PER_S)
     fraction = f".{nanoseconds:09}".rstrip("0") if nanoseconds else ""
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}{fraction}Z"
@@ -36,8 +33,6 @@ def parse_time(text: str) -> int:
     A date alone is refused: for an order that expires, it may mean the start or the end of the day. Raises ValueError,
     whose text is for the user.
     """
-    from datetime import UTC, datetime, timedelta  # noqa: PLC0415 (as above)
-
     if _WHOLE.fullmatch(text):
         return int(text)
     if _DATE.fullmatch(text):

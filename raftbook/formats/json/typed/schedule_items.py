@@ -3,8 +3,6 @@
 These are the days, holidays, phases and offsets of a schedule (`mon`, `2027-03-26`, `09:00`), and a question's answers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from datetime import date

@@ -6,8 +6,6 @@ Some countries put a point before the decimals, others a comma, and each groups 
 The page has the same rules in serving/pages/basics/typed_numbers.js. One table of cases tests both.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import lru_cache

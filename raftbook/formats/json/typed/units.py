@@ -3,8 +3,6 @@
 raftbook converts nothing. So a unit must match the instrument or the asset, and an unknown unit matches nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final, NamedTuple

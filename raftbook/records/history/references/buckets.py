@@ -10,8 +10,6 @@ their digest. Damage then cannot pass for a missing entry.
     entry       [key (12 bytes), log time, value]
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import weakref

@@ -1,7 +1,5 @@
 """The log indexes whose references an index has. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import reduce
 from typing import NamedTuple

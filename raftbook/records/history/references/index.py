@@ -10,8 +10,6 @@ It reads new payments into memory, and writes them to its file in large batches.
 | its file is damaged, or belongs to another log | it raises UnfitIndexError, and its owner starts a new one |
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """What a file of references says about itself. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import blake2b
 from typing import Final, NamedTuple

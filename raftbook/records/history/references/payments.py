@@ -1,7 +1,5 @@
 """Finds the payments among the history's items."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Copies an index, a page at a time: from a peer, or from a file that the operator supplies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Dispatches each query to its search function."""
 
-from __future__ import annotations
-
 from raftbook.records.history.lookups import (
     Find,
     FindAcceptances,

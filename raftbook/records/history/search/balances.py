@@ -1,7 +1,5 @@
 """Finds the balances of some or all accounts just before a time."""
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_left
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Queries with which a peer copies this history, or compares it with its own."""
 
-from __future__ import annotations
-
 import sqlite3
 from bisect import bisect_right
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Finds when given orders were accepted, changed, last traded and ended."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from itertools import islice

@@ -1,7 +1,5 @@
 """Measures how full the history is, and how fast it grows."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.market_data.candles import HOUR_NS, MINUTE_NS

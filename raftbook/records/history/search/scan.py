@@ -1,11 +1,9 @@
 """Finds the blocks that a search must read, and reads them one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from itertools import chain
 from sqlite3 import Connection
-from typing import Final, TypeVar
+from typing import Final
 
 from raftbook.records.history.blocks import block_at, block_of_order, read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
@@ -25,8 +23,7 @@ from raftbook.records.history.store import Reader
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side
 
-_T = TypeVar("_T")
-Steps = Generator[None, None, _T]
+type Steps[T] = Generator[None, None, T]
 """A search as a generator: it yields to let other searches run, and returns its result."""
 _ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 

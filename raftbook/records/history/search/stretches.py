@@ -1,7 +1,5 @@
 """Finds all activity in the next range of the log, for programs that keep a copy of the history."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.records.history.items import Place, decode_fill_correction, decode_transfer, place_of

@@ -1,7 +1,5 @@
 """Finds the total fees and net transfers of the whole log, including the entries that retention has removed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import chain
 from typing import Final

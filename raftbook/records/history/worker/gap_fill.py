@@ -4,8 +4,6 @@ Blocks and candles can only grow at their end. So the history is copied into a s
 node in place of the gap. The first file answers queries meanwhile, and is replaced when the copy has caught up.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 from functools import reduce
 

@@ -4,8 +4,6 @@ They are named `damaged-ID-AFTER-UPTO`, where AFTER and UPTO bound the lost log 
 that the data is restored, the name is `damaged-ID-unknown`, and only the operator deletes the file.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import time

@@ -3,8 +3,6 @@
 Payments wait for these queries. So each is answered as soon as it arrives, unless the index is behind.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import time

@@ -1,7 +1,5 @@
 """An on-disk queue of messages."""
 
-from __future__ import annotations
-
 import tempfile
 from collections import deque
 

@@ -1,7 +1,5 @@
 """Endpoints about assets and accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The response types that only these endpoints use. The other types are in formats/json/documents/."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Literal, NotRequired, TypeAlias, TypedDict, get_type_hints
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Endpoints about the node, its cluster and its API keys, and for a machine that joins the cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Endpoints that submit commands. Each builds its command from the request's body, path and query."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final

@@ -1,7 +1,5 @@
 """Keeps the sums of all accounts' deposits and transfers, so that reading a profit rarely queries the history."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter, defaultdict
 from itertools import islice

@@ -4,12 +4,10 @@ A handler returns an HttpAnswer, which is sent as JSON or CBOR, or raises a prob
 format is refused before the handler runs. A handler that reads much of the state returns a Reading or a Copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -65,7 +63,6 @@ class Copy(NamedTuple):
 
 
 Handler = Callable[[Request, Query], Awaitable[HttpAnswer | Reading | Copy | Response]]
-_HandlerT = TypeVar("_HandlerT", bound=Callable[..., Awaitable[HttpAnswer | Reading | Copy | Response]])
 
 _DECLARED: Final = "__endpoints__"
 _LONGEST_EMPTY_BODY: Final = 64
@@ -104,7 +101,9 @@ class Endpoint:
     headers: Mapping[str, str] = field(default_factory=dict)
     """Maps the name of each optional response header to its description."""
 
-    def __call__(self, handler: _HandlerT) -> _HandlerT:
+    def __call__[HandlerT: Callable[..., Awaitable[HttpAnswer | Reading | Copy | Response]]](
+        self, handler: HandlerT
+    ) -> HandlerT:
         declared = replace(self, name=handler.__name__, description=handler.__doc__ or "")
         setattr(handler, _DECLARED, (declared, *declarations_of(handler)))
         return handler

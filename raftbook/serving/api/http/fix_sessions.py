@@ -1,7 +1,5 @@
 """Endpoints that list the cluster's FIX sessions, and that end, reset or forget a session."""
 
-from __future__ import annotations
-
 from itertools import takewhile
 from operator import eq
 from typing import Final

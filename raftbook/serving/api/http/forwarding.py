@@ -1,7 +1,5 @@
 """The command endpoints of an instance and of a shard gateway. They forward each command to a cluster."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from starlette.requests import Request

@@ -1,7 +1,5 @@
 """History endpoints: trades, fills, transfers, settlements and ledgers. Ended orders are in order_reads.py."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any, Final, Literal

@@ -1,7 +1,5 @@
 """Gives an id to an order, list or replace that has none. With the header Idempotency-Key, a retry gets the same id."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from hashlib import sha256
 from typing import Final

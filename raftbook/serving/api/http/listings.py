@@ -1,7 +1,5 @@
 """Filters and row readers for the listings that have one row per instrument or question."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Endpoints about instruments, books, trades and candles."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """GET /metrics: Prometheus metrics of a node or a gateway, its process, its HTTP server and its stream."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator

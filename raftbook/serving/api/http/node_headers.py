@@ -1,7 +1,5 @@
 """Adds the response headers that identify a node, and checks the request headers that name the intended cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, Protocol
 from urllib.parse import quote

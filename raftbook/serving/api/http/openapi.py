@@ -1,7 +1,5 @@
 """Generates the OpenAPI 3.1 document of the node's HTTP API from the declared endpoints and the forms of commands."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, reduce

@@ -1,7 +1,5 @@
 """Endpoints that read orders, and the outcomes of submissions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import partial
 from itertools import islice

@@ -1,7 +1,5 @@
 """The codes of problems, by status. Handlers declare theirs, and OpenAPI lists them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Chooses the HTTP status and headers for answers that contain reports."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from starlette.responses import Response

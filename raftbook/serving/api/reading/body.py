@@ -4,8 +4,6 @@
 CBOR is converted to JSON, so that both formats share one set of checks.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final

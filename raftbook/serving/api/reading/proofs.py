@@ -1,7 +1,5 @@
 """Reads a caller's credentials, which are a token or a signature. The service's `Keys` verify them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Strict parsing of parameters. Each is declared once. An error names the parameter and says what to send."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple, cast

@@ -1,7 +1,5 @@
 """The base for endpoints that answer with a signed note, and the endpoint that lists the voters."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import lru_cache
 from typing import Any, Final

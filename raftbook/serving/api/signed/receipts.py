@@ -3,8 +3,6 @@
 Each voter writes the text from its own history. So equal texts show a client that the voters agree on the facts.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import Final
 

@@ -3,8 +3,6 @@
 The client checks each signature, so it need not trust this node.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Final
 from urllib.parse import urlencode

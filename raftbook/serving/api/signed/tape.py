@@ -1,7 +1,5 @@
 """Endpoints about the blocks of the tape: their hashes, and checkpoints."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import Iterator

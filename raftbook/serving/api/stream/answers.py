@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Encodes the answers to commands as WebSocket frames."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, final
 

@@ -4,8 +4,6 @@
 The `CommandRequest.label` of a binary command is its integer request id.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, final
 

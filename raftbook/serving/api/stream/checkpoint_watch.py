@@ -4,8 +4,6 @@ So the voters sign once per node, and not once per instance. The signed text inc
 that this node cannot present an old checkpoint as new.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Final

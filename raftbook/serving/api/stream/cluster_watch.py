@@ -1,7 +1,5 @@
 """Pushes the cluster's status to connections, so that they need not poll. A message is encoded once for many."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import cache
 from typing import Final

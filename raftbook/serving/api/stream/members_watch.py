@@ -1,7 +1,5 @@
 """Tells clients that the cluster's nodes have changed, so that they need not poll."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import lru_cache
 from typing import Final

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Strict parsing of a client's frames on the stream. Each frame is one request. An error says what to send."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache, reduce
 from operator import or_

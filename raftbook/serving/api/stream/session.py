@@ -1,7 +1,5 @@
 """Handles the connections to /v1/stream, on a node or a shard gateway."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from functools import partial

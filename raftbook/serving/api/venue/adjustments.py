@@ -1,7 +1,5 @@
 """Read endpoints for corrections, dividends and questions. The commands for them are in http/commands.py."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

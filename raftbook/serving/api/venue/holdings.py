@@ -1,7 +1,5 @@
 """Endpoints about what accounts hold: positions, limits, the list of all accounts, and the totals of each asset."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import chain
 from typing import Final

@@ -1,7 +1,5 @@
 """Endpoints that list holds: the open ones from the exchange, and the ended ones from the history."""
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Endpoints that preview the next steps of a schedule, and what a settlement would pay."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta, timezone
 from typing import Final
 

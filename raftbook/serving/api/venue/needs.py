@@ -3,8 +3,6 @@
 This file gathers the facts; queries/attention.py judges them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Pagination of lists that are sorted by name. The state is not sorted that way, so each page scans all names."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The endpoint for balances at a past time. Receipts of balances use the same search."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from typing import Final

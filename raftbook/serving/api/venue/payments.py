@@ -1,7 +1,5 @@
 """The endpoint that says what became of one payment. It asks the exchange first, and then the history."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import Raw

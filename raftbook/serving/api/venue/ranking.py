@@ -1,7 +1,5 @@
 """The endpoint that ranks all accounts."""
 
-from __future__ import annotations
-
 from itertools import filterfalse
 from typing import Final, Literal
 

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Reads the body of a request, up to a limit."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from starlette.requests import ClientDisconnect

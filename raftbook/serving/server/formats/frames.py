@@ -4,8 +4,6 @@
 A server's frames are not masked, so the same frame can be sent to every client that gets the message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import Enum
 from struct import Struct

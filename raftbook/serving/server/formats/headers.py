@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Looks up a request's header fields by their lower-case names. Starlette's class for them is slow."""
 
-from __future__ import annotations
-
 from starlette.types import Scope
 
 

@@ -1,7 +1,5 @@
 """Streams lists that keep growing over a venue's lifetime. Rows are built only as fast as the client reads them."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, NamedTuple
 

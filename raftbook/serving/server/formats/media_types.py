@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """The media types of request bodies and answers: JSON or CBOR, with the same fields."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

@@ -1,7 +1,5 @@
 """Problem documents (RFC 9457), which are always JSON, and the headers that answers have in common."""
 
-from __future__ import annotations
-
 import math
 from typing import Final, NoReturn
 

@@ -1,7 +1,5 @@
 """Sends HTTP responses whose body comes in pieces, from slices.py or long_lists.py."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress

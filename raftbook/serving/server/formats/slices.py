@@ -13,14 +13,12 @@ which are encoded a slice at a time. An answer stays a list of pieces until it i
 too long. Lists of all instruments are too long to hold as pieces, and are streamed (long_lists.py).
 """
 
-from __future__ import annotations
-
 import asyncio
 from array import array
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, nullcontext
 from itertools import islice
-from typing import Any, Final, NamedTuple, TypeGuard, TypeVar, cast, overload
+from typing import Any, Final, NamedTuple, TypeGuard, cast, overload
 from weakref import WeakValueDictionary
 
 import cbor2
@@ -47,7 +45,6 @@ TINY_READING: Final = 20
 PART: Final = 500
 """The number of values of a long list that are processed in one loop iteration."""
 
-_T = TypeVar("_T")
 _TOGETHER: Final = 16
 """The number of elements that are encoded in one call, which is faster than one by one."""
 MAP: Final = 0xA0
@@ -182,7 +179,7 @@ class Slices:
                 await self.yield_now()
         return packed
 
-    async def parts(self, values: Sequence[_T]) -> AsyncIterator[Sequence[_T]]:
+    async def parts[T](self, values: Sequence[T]) -> AsyncIterator[Sequence[T]]:
         """Yields the values in batches of PART, and lets other work run between them."""
         for first in range(0, len(values), PART):
             if first:

@@ -1,7 +1,5 @@
 """A timer that can be set to many deadlines, and fires once at the earliest."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from math import inf

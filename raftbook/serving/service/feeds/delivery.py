@@ -15,8 +15,6 @@ A snapshot is scheduled like any large read (slices.py), and is encoded once for
 large snapshot goes to one subscriber at a time, since TLS encrypts it separately for each connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from bisect import bisect_left

@@ -5,8 +5,6 @@ updates, the node delays them. It never delays an update that may seal a block o
 instance whose reads may be waiting for the new log index.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from raftbook.records.feed import Feed

@@ -1,8 +1,6 @@
 # Compiled with mypyc.
 """Batches the outgoing frames of one connection, and closes it if the client reads too slowly."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final

@@ -5,8 +5,6 @@ connects to a stale node is warned but still served, since perhaps no node is fr
 closed too, since another node may be fresh by then.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Sized

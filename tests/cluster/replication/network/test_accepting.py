@@ -1,7 +1,5 @@
 """Accepting connections: in order, where the system has nothing left, and from clients that say nothing to TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Frames: any chunking of the stream gives the same payloads, and nothing else gets through."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

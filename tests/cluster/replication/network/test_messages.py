@@ -1,7 +1,5 @@
 """Messages: one encoding each, and nothing else is a message."""
 
-from __future__ import annotations
-
 import random
 from typing import get_args
 

@@ -1,7 +1,5 @@
 """The peer network with mutual TLS: a certificate names one node, and only that one."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 import subprocess

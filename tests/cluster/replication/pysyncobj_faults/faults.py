@@ -5,8 +5,6 @@ by a test beside each scenario: should a later release mend a fault, that test f
 looked at again.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

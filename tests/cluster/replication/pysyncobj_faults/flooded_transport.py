@@ -3,8 +3,6 @@
 Fails unless it runs out of descriptors, and connects to its peer once the strangers are gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

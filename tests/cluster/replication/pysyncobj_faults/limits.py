@@ -1,7 +1,5 @@
 """Limits of a process, and a flood of connections that lets it reach one."""
 
-from __future__ import annotations
-
 import os
 import resource
 import select

@@ -5,8 +5,6 @@ A scenario is a function without arguments that returns what JSON can say; its n
     python -m tests.cluster.replication.pysyncobj_faults.scenarios stock_storage.flipped_bit
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import logging

@@ -3,8 +3,6 @@
 To be imported in a process of its own (`scenarios.run`), since raftbook patches the same modules.
 """
 
-from __future__ import annotations
-
 import pickle
 import random
 from collections import defaultdict, deque

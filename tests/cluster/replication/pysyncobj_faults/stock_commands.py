@@ -1,7 +1,5 @@
 """What becomes of a command, and of who waits for it, in stock PySyncObj 0.3.17: schedules in virtual time."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """How stock PySyncObj 0.3.17 chooses leaders and members: schedules in virtual time."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -3,8 +3,6 @@
 `acknowledged` is what clients were told is committed, `kept` what of the load is still there in the end.
 """
 
-from __future__ import annotations
-
 import pickle
 import random
 import tempfile

@@ -4,8 +4,6 @@ As the library comes, without a password. With one, the same holds for everybody
 so does everybody who may ask for the cluster's status.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """What stock PySyncObj 0.3.17 makes of its files: journal, term and vote, dumps; on real folders."""
 
-from __future__ import annotations
-
 import ctypes
 import json
 import mmap

@@ -1,7 +1,5 @@
 """What becomes of a command and of who waits for its answer: stock PySyncObj's faults, and raftbook there."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import pytest

@@ -1,7 +1,5 @@
 """Who leads, and who is a member: stock PySyncObj's faults, and raftbook on the same schedules."""
 
-from __future__ import annotations
-
 import pickle
 
 import pytest

@@ -1,7 +1,5 @@
 """The table of faults is whole: every fault has its scenario, every scenario its test, and every fault its remedy."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Entries and snapshots on their way from the leader to its followers: stock PySyncObj's faults, and raftbook there."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.replication.network.messages import AppendEntries, AppendReply, SnapshotChunk, SnapshotReply

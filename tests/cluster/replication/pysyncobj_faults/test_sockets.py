@@ -1,7 +1,5 @@
 """Who may connect, and what his bytes can do: stock PySyncObj's faults, and raftbook there. Real sockets."""
 
-from __future__ import annotations
-
 import ast
 import os
 import pickle

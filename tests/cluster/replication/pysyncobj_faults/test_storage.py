@@ -1,7 +1,5 @@
 """Files, and what a loss of power, a full disk or a flipped bit makes of them: stock PySyncObj's, and raftbook's."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.replication.network.messages import VoteReply, VoteRequest

@@ -1,7 +1,5 @@
 """The real folder: what is on it, who may use it, and what an operator is told when it refuses."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

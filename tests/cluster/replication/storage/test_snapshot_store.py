@@ -1,7 +1,5 @@
 """Snapshots: whole and verified, or refused by name; made here, in a child, or from a peer's pieces."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

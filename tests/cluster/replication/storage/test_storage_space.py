@@ -1,7 +1,5 @@
 """When a node has space, when it has none, and how it comes by its reserve again."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.cluster.member.free_space import FreeSpace

@@ -1,7 +1,5 @@
 """Bytes are durable and room is taken up on every system, each by its own calls."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The log on disk, record by record: what is recovered, what is refused, what `durable_index` promises."""
 
-from __future__ import annotations
-
 from random import Random
 
 import cbor2

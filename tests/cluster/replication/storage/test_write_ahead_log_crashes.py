@@ -4,8 +4,6 @@ The model is the plain list of states that the log went through, one for each re
 log must be one of those between the last record that was marked durable and the last one that was handed to the disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 from random import Random

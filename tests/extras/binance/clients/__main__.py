@@ -3,8 +3,6 @@
 Both run in a network of their own, so no client can reach the real exchange.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -4,8 +4,6 @@
 adds those that only `make test-long` needs. All of them take about two gigabytes, and some minutes the first time.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

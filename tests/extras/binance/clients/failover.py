@@ -4,8 +4,6 @@
 order was lost or doubled, if a trade was not told, or if the balances do not add up.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

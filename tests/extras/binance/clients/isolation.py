@@ -1,7 +1,5 @@
 """Where clients of Binance run: in a network of their own, so that they cannot reach the real exchange."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import TYPE_CHECKING

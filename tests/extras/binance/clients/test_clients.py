@@ -1,7 +1,5 @@
 """Programs written for Binance's spot exchange trade here unchanged. Each runs its script against a real node."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from typing import TYPE_CHECKING

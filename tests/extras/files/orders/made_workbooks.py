@@ -1,7 +1,5 @@
 """Workbooks with the least that spreadsheets open."""
 
-from __future__ import annotations
-
 from io import BytesIO
 from struct import pack
 from xml.sax.saxutils import escape, quoteattr

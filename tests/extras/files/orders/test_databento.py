@@ -1,7 +1,5 @@
 """The replay of a file of Databento has the book that the file describes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """A row with two readings is refused. A doubtful row needs an option. An unusual row gets a warning."""
 
-from __future__ import annotations
-
 import json
 import re
 from datetime import date

@@ -1,7 +1,5 @@
 """A message in a FIX log means what it means in a session. Only its framing may be looser."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Every form of file gives the commands that it means; what cannot be read says where and why."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

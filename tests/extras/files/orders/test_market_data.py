@@ -1,7 +1,5 @@
 """Market data is refused as what it is, without advice that would turn it into orders."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

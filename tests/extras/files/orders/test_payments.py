@@ -1,7 +1,5 @@
 """Tables of deposits, withdrawals and transfers."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What is read whole has a limit. Streams need none, and commands come in batches of limited size."""
 
-from __future__ import annotations
-
 import gzip
 
 import pytest

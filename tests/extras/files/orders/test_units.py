@@ -1,7 +1,5 @@
 """A number may have a unit, in its cell or in the name of its column. The unit must fit the instrument."""
 
-from __future__ import annotations
-
 import json
 from decimal import Decimal
 

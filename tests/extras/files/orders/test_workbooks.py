@@ -1,7 +1,5 @@
 """A workbook gives the orders that its author sees."""
 
-from __future__ import annotations
-
 import json
 from io import BytesIO
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Candles in the layouts of the usual sources, also as a spreadsheet saves them. All values are made up."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 

@@ -1,7 +1,5 @@
 """Columns that are not read, and prices in fixed point. The layouts are real, and the values are made up."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

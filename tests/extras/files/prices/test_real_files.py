@@ -1,7 +1,5 @@
 """Files as people download them."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from itertools import pairwise
 

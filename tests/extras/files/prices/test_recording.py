@@ -1,7 +1,5 @@
 """Each form gives the same path, and each fault one sentence."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import sys

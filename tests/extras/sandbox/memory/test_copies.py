@@ -1,7 +1,5 @@
 """A copy has the future of its original, and so has an exchange whose clock is moved in other steps."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 

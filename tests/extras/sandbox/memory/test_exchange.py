@@ -1,7 +1,5 @@
 """An exchange in memory answers as a cluster does, by its own clock, and the same in each run."""
 
-from __future__ import annotations
-
 import asyncio
 import decimal
 import doctest

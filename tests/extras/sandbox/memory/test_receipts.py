@@ -1,7 +1,5 @@
 """An exchange in memory gives receipts too."""
 
-from __future__ import annotations
-
 import raftbook
 from raftbook.notary.receipts import check_receipt
 

@@ -1,7 +1,5 @@
 """The client's methods for schedules and contracts, and a configuration that has both."""
 
-from __future__ import annotations
-
 from datetime import UTC, date, datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults on Binance's WebSockets, its limits, and the wallet. examples/faults shows each with a bot."""
 
-from __future__ import annotations
-
 import json
 import re
 import time

@@ -1,7 +1,5 @@
 """An app's tests get an empty venue, in which the app lists its own instruments and funds its own accounts."""
 
-from __future__ import annotations
-
 import pytest
 
 import raftbook

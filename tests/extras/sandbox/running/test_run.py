@@ -1,7 +1,5 @@
 """`raftbook sandbox run`. Whatever names Binance's hosts runs inside a network of the test's own."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

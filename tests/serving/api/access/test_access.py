@@ -1,7 +1,5 @@
 """Where keys are required: which role each route needs, and what no copied or altered request can do."""
 
-from __future__ import annotations
-
 import time
 
 import httpx2

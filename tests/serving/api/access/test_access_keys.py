@@ -1,7 +1,5 @@
 """Keys that are made and revoked while a node runs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

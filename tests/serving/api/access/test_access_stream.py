@@ -1,7 +1,5 @@
 """Where keys are required: who gets into the stream, what may be done there, and when it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from unittest.mock import Mock

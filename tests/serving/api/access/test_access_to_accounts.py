@@ -1,7 +1,5 @@
 """Where keys are required: whose orders one sees and changes, and what is told of others."""
 
-from __future__ import annotations
-
 import json
 
 import cbor2

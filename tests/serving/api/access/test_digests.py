@@ -1,7 +1,5 @@
 """Digests and checksums cover private events, so only keys for all accounts see them."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 

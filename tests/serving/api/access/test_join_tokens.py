@@ -1,7 +1,5 @@
 """A token adds one node, within an hour, and does nothing else."""
 
-from __future__ import annotations
-
 import time
 
 import httpx2

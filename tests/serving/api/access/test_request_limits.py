@@ -1,7 +1,5 @@
 """How often somebody may ask: limits of keys and of addresses."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 from websockets.asyncio.client import connect

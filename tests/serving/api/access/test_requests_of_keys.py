@@ -1,7 +1,5 @@
 """GET /v1/keys counts each key's requests of the last minute."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, config_with_keys, stream_of, venue_of

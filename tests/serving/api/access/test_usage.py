@@ -1,7 +1,5 @@
 """GET /v1/usage: each key reads the limits of its own accounts."""
 
-from __future__ import annotations
-
 from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.commands import SetAccountLimits
 from tests.support.keyed_venue import ADMIN, ALICE, BOTH, READER, assert_refused, config_with_keys, venue_of

@@ -1,7 +1,5 @@
 """GET /v1/candles/{symbol}: trades by intervals of log time."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.vocabulary.commands import Tick

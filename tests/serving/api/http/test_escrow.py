@@ -1,7 +1,5 @@
 """Legs on holds and legs of 0, through JSON, keys and the history."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.serving.api.http import history

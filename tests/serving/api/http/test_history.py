@@ -1,7 +1,5 @@
 """GET /v1/fills, /v1/trades, /v1/transfers, /v1/ledger and ended orders: what is past, page by page."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.money import fund

@@ -1,7 +1,5 @@
 """What a node tells a machine that wants to join its cluster, and the certificates that it signs."""
 
-from __future__ import annotations
-
 import httpx2
 import msgspec
 import pytest

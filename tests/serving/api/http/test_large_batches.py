@@ -1,7 +1,5 @@
 """A large batch is entered in parts, so that others' orders come between them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import httpx2

@@ -1,7 +1,5 @@
 """Holds, lists of transfers, old references, and the role `money`."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.errors import NotReadyError

@@ -1,7 +1,5 @@
 """Books, trades, instruments, and what a node says of itself and its cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from difflib import get_close_matches
 

@@ -1,7 +1,5 @@
 """GET /metrics, the log of requests, and the id by which each can be found."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

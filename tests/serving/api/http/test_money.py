@@ -1,7 +1,5 @@
 """Assets, balances, fees and controls of accounts, over HTTP and over the stream."""
 
-from __future__ import annotations
-
 import asyncio
 
 import msgspec

@@ -1,7 +1,5 @@
 """The list of open holds: its filters, and what a key sees of it."""
 
-from __future__ import annotations
-
 from raftbook.vocabulary.commands import AddAsset, Deposit, Hold, Release
 from raftbook.vocabulary.types import Number
 from tests.support.keyed_venue import ALICE, assert_refused

@@ -1,7 +1,5 @@
 """The interface described: its OpenAPI document, and a real node held against it by schemathesis."""
 
-from __future__ import annotations
-
 import ast
 import json
 import re

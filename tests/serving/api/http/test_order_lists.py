@@ -1,7 +1,5 @@
 """Lists and trailing stops over HTTP. test_every_interface.py has the rules that hold at every interface."""
 
-from __future__ import annotations
-
 import json
 
 import cbor2

@@ -1,7 +1,5 @@
 """A list whose prices do not fit is refused, or entered with a warning under the legacy rules."""
 
-from __future__ import annotations
-
 from tests.support.contracts import CONTRACTS
 from tests.support.money import MONEY
 from tests.support.sample_orders import bracket

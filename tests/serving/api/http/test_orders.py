@@ -1,7 +1,5 @@
 """Orders over HTTP: each way to submit, change, cancel and read them, and what the answers say."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import json

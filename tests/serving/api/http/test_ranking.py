@@ -1,7 +1,5 @@
 """`GET /v1/ranking`, and the profit in `GET /v1/accounts/{account}/value`."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from unittest.mock import patch

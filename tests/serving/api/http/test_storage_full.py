@@ -1,7 +1,5 @@
 """What clients are told by a node whose disk has too little room."""
 
-from __future__ import annotations
-
 import httpx2
 import pytest
 

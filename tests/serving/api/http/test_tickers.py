@@ -1,7 +1,5 @@
 """All markets at a glance, held against what tells of each of them alone."""
 
-from __future__ import annotations
-
 from raftbook.serving.server.formats import slices
 from tests.support.sample_orders import order, sell
 

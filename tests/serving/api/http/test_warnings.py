@@ -1,7 +1,5 @@
 """A command that is valid, but perhaps not meant, is executed, and its report has a warning."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.basics.near_names import MOST_COMPARED

@@ -1,7 +1,5 @@
 """A large array of commands in CBOR is decoded an element at a time, and refused as a whole where it is malformed."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 

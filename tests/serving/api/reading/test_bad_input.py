@@ -1,7 +1,5 @@
 """Whatever a client sends, it gets a problem that names the fault, and nothing changes."""
 
-from __future__ import annotations
-
 import json
 
 import cbor2

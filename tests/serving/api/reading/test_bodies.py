@@ -1,7 +1,5 @@
 """No request ignores its body."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 

@@ -1,7 +1,5 @@
 """Clients choose the ids of their orders. From feature level 2 on, they may use every printable ASCII character."""
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import io

@@ -1,7 +1,5 @@
 """What a command says to the node that takes it: for how long it is valid, and where the order is that it names."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 

@@ -1,7 +1,5 @@
 """JSON and CBOR say the same, both ways, at every endpoint; what a client cannot take is not done in vain."""
 
-from __future__ import annotations
-
 import cbor2
 import pytest
 from starlette.requests import Request

@@ -1,7 +1,5 @@
 """At every interface of a node, the decimals decide a number such as `1,500`, or it is refused with both readings."""
 
-from __future__ import annotations
-
 import cbor2
 import httpx2
 import pytest

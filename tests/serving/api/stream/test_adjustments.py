@@ -1,7 +1,5 @@
 """What the channels tell of corrections and dividends, and to whom."""
 
-from __future__ import annotations
-
 import pytest
 
 from raftbook.engine.corrections.adjustments import with_trade

@@ -1,7 +1,5 @@
 """Binary order entry, as a program in another language sees it: with nothing but libraries for CBOR and MessagePack."""
 
-from __future__ import annotations
-
 from contextlib import asynccontextmanager
 from itertools import islice
 from random import Random

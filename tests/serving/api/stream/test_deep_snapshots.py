@@ -1,7 +1,5 @@
 """Snapshots that take long to write: the writer yields to other tasks, and nothing that happens then is missing."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

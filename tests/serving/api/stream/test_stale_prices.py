@@ -1,7 +1,5 @@
 """A node that is cut off from the majority: what its answers and its subscribers say of it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """/v1/stream: subscribing, and what a subscriber hears. Over real WebSockets, in front of the real state machine."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """/v1/stream: clients that are slow or silent, and what those leave behind that are gone. Over real WebSockets."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

@@ -1,7 +1,5 @@
 """/v1/stream: order entry, and what is said of frames that are wrong. Over real WebSockets."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

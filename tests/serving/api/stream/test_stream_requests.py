@@ -1,7 +1,5 @@
 """A frame is read in one of two ways, the short one for nearly all orders: they may never differ."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The promises to a participant. Each check takes what one trader saw, and returns the first violation or None."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:

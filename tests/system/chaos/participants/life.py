@@ -3,8 +3,6 @@
 In the end the market is quiet, all books must agree, and the logs are compared with what the traders were told.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import statistics

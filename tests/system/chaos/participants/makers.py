@@ -1,7 +1,5 @@
 """The participants' program of this release: program.py, with the market maker of the examples and a customer."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The traders, the network and the faults of one run: drawn from a seed, or fixed in a scenario."""
 
-from __future__ import annotations
-
 import os
 import random
 import zlib

@@ -5,8 +5,6 @@ It reads the lines `trade` and `rest`, and ends with its input. It writes what t
 Times are those of the monotonic clock, which all processes share.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

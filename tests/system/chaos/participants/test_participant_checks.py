@@ -1,7 +1,5 @@
 """Each check of the participants' chaos finds what it is for, and excuses no more than it should."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs the participants' program, once for each release, and collects what its traders see."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -1,7 +1,5 @@
 """Three nodes as the manual sets them up, with TLS, keys and money, and the instances of the participants."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager

@@ -9,8 +9,6 @@ The exit code is 0 if nothing was violated. A round with a violation leaves its 
 same program, but the timing is the machine's. So a rare fault may need the seed more than once.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """A program with `await`. Its steps are canceled in random iterations of the loop, or the loop is blocked."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """A program without `await`. Its steps get Ctrl-C at random moments."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import time

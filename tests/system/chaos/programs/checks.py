@@ -1,7 +1,5 @@
 """Compares what one program saw with its promises and with the venue's log. Each check yields its violations."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from itertools import islice, pairwise
 from typing import TYPE_CHECKING, Final

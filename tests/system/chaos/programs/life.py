@@ -1,7 +1,5 @@
 """One round: several programs share a venue with TLS, keys and an instance. Then its log judges what they saw."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

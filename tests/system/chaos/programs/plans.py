@@ -1,7 +1,5 @@
 """Ordinary programs that use the client: drawn from a seed, or fixed. Earlier releases play them too."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

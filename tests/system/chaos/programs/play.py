@@ -1,7 +1,5 @@
 """The parts that programs with and without `await` share: their commands, their records, and the search for leaks."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

@@ -4,8 +4,6 @@ Its argument is a file with lanes of jobs. The lanes run at the same time. Each 
 writes what it sees into its file, as lines of JSON. An `End` there is a fault that the program itself has found.
 """
 
-from __future__ import annotations
-
 import asyncio
 import faulthandler
 import gc

@@ -1,7 +1,5 @@
 """A few ordinary programs against the real client; `make programs` plays more. And checks that must find a fault."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 
