@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from librt.strings import BytesWriter
 from msgspec.structs import astuple, replace
 
-from raftbook.engine import Capture, EditQuestion, Hold, RefundQuestion, Release, TransferList, WaiveReferences
+from raftbook.engine import Capture, Hold, Release, TransferList
 from raftbook.errors import SnapshotError
 from raftbook.vocabulary import (
     MAX_COMMAND_BYTES,
@@ -39,7 +39,6 @@ from raftbook.vocabulary.commands import (
     CancelAll,
     CancelOrder,
     ClearBook,
-    CorrectPayment,
     CorrectQuestion,
     CorrectSettlement,
     CorrectTrade,
@@ -944,16 +943,6 @@ events = st.one_of(
     ),
 )
 
-COMMAND_TYPES = {Malformed: 0, NewOrder: 1, CancelOrder: 2, CancelAll: 3, ReplaceOrder: 4, AddInstrument: 5}
-COMMAND_TYPES |= {SetStatus: 6, Tick: 7, Uncross: 8, CreateKey: 9, RevokeKey: 10}
-COMMAND_TYPES |= {RaiseLevel: 11, AddNode: 12, PromoteNode: 13, RemoveNode: 14}
-COMMAND_TYPES |= {AddAsset: 15, Deposit: 16, Withdraw: 17, Transfer: 18, SetFees: 19, SetCredit: 20}
-COMMAND_TYPES |= {SetAccountStatus: 21, CancelAfter: 22, NewList: 23}
-COMMAND_TYPES |= {SetSchedule: 24, Settle: 25, SetLimits: 26, ClearBook: 27, SetAccountLimits: 28}
-COMMAND_TYPES |= {AddQuestion: 29, SettleQuestion: 30, CorrectTrade: 31, CorrectSettlement: 32, CorrectQuestion: 33}
-COMMAND_TYPES |= {PayDividend: 34, CorrectPayment: 35, EditQuestion: 36, RefundQuestion: 37}
-COMMAND_TYPES |= {TransferList: 38, Hold: 39, Capture: 40, Release: 41, WaiveReferences: 42}
-
 
 def as_it_stands(event):
     """The naive form of an event: its fields, with the number of the command's type where it repeats one.
@@ -962,7 +951,7 @@ def as_it_stands(event):
     """
     fields = list(astuple(event))
     if isinstance(event, Rejection):
-        fields[5] = [COMMAND_TYPES[type(event.command)], *without_later_fields(event.command)]
+        fields[5] = [COMMAND_CLASSES.index(type(event.command)), *without_later_fields(event.command)]
     if isinstance(event, TransferEvent):
         fields = shortened(fields, (10, 14))
     if isinstance(event, Trade):
@@ -1057,7 +1046,6 @@ def test_a_rejection_includes_the_added_fields_of_its_command_only_if_set(comman
 
 
 def test_the_reference_encoder_covers_every_command_type():
-    assert list(COMMAND_TYPES) == list(COMMAND_CLASSES)
     grown = {kind: len(kind._fields) for kind in COMMAND_CLASSES if len(field_counts(kind)) > 1}
     assert {kind: lengths[-1] for kind, lengths in LENGTHS.items()} == grown
 

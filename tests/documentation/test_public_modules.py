@@ -8,9 +8,11 @@ from pkgutil import resolve_name
 
 import pytest
 
+from raftbook.vocabulary.commands import TABLE
 from tests.test_architecture import MODULES, ROOT
 
 PUBLIC = tomllib.loads(Path(__file__).with_name("public_names.toml").read_text())
+PUBLIC["raftbook.engine"] += " ".join(row.kind.__name__ for row in TABLE)
 
 
 def test_the_manual_lists_exactly_the_modules_that_export_names():

@@ -15,12 +15,12 @@ from raftbook.engine import (
     RefundQuestion,
     Release,
     TransferList,
-    WaiveReferences,
 )
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
     OF_NODES,
+    TABLE,
     TAIL,
     AddAsset,
     AddInstrument,
@@ -29,7 +29,6 @@ from raftbook.vocabulary.commands import (
     CancelAfter,
     CancelAll,
     CancelOrder,
-    ClearBook,
     Command,
     CorrectPayment,
     CorrectQuestion,
@@ -40,11 +39,8 @@ from raftbook.vocabulary.commands import (
     NewList,
     NewOrder,
     PayDividend,
-    PromoteNode,
     RaiseLevel,
-    RemoveNode,
     ReplaceOrder,
-    RevokeKey,
     SetAccountLimits,
     SetAccountStatus,
     SetCredit,
@@ -54,7 +50,6 @@ from raftbook.vocabulary.commands import (
     SetStatus,
     Settle,
     SettleQuestion,
-    Tick,
     Transfer,
     Uncross,
     Withdraw,
@@ -70,6 +65,7 @@ from raftbook.vocabulary.fields import (
     Phase,
     Whole,
     Word,
+    fields_of,
 )
 from raftbook.vocabulary.types import (
     DAY_S,
@@ -90,11 +86,15 @@ from raftbook.vocabulary.types import (
     Weekday,
 )
 
+BY_HAND = {NewList, CancelOrder, ReplaceOrder}
+"""The classes that have a strategy in this file. `built` adds to them. Other commands are drawn by their fields."""
+
 
 def built(kind, *fields, **named):
     """Like `st.builds`, but each field needs a strategy. Otherwise it would get any value of its type."""
     missing = [name for name in kind._fields[len(fields) :] if name not in named]
     assert not missing, f"add a strategy for these fields of {kind.__name__}: {missing}"
+    BY_HAND.add(kind)
     return st.builds(kind, *fields, **named)
 
 
@@ -155,8 +155,14 @@ def values_of(kind):
     if isinstance(kind, Word):
         return st.sampled_from(kind.members)
     if isinstance(kind, Whole):
-        return st.integers(kind.lowest, kind.highest)
+        edges = [kind.lowest, *(edge for edge in EDGES if kind.lowest < edge < kind.highest), kind.highest]
+        return st.sampled_from(edges) | st.integers(kind.lowest, kind.highest)
     return numbers if isinstance(kind, Amount) else st.from_regex(kind.pattern, fullmatch=True)
+
+
+def by_fields(kind):
+    fields = [(field.is_optional, values_of(field.kind)) for field in fields_of(kind)]
+    return st.builds(kind, *(st.none() | values if is_optional else values for is_optional, values in fields))
 
 
 new_orders = with_any_of(orders_without_tail, **{field.name: st.none() | values_of(field.kind) for field in TAIL}).map(
@@ -250,7 +256,6 @@ of_the_venue: st.SearchStrategy[Command] = st.one_of(
     ),
     built(Settle, symbols, any_numbers, not_after),
     built(SetLimits, symbols, *[limits] * 6, st.none() | st.integers(0, 9), not_after, limits),
-    built(ClearBook, symbols, not_after),
 )
 results = st.none() | symbols, st.none() | st.just(True)
 terms_of_questions = st.none() | any_numbers, limits, st.none() | identifiers, st.none() | st.sampled_from(SelfTrades)
@@ -342,7 +347,6 @@ of_money: st.SearchStrategy[Command] = st.one_of(
     built(Hold, identifiers, symbols, numbers, references, payees, optional_times, not_after, *search, found_holds),
     built(Capture, identifiers, references, optional_numbers, not_after, *search, found_holds),
     built(Release, identifiers, references, not_after, *search, found_holds),
-    built(WaiveReferences, not_after),
     built(
         SetFees,
         symbols,
@@ -365,17 +369,14 @@ commands: st.SearchStrategy[Command] = st.one_of(
     new_instruments,
     built(SetStatus, symbols, st.sampled_from(TradingStatus), not_after),
     built(Uncross, symbols, statuses_of_phases, not_after),
-    built(Tick, not_after),
     new_keys,
-    built(RevokeKey, key_ids, not_after),
     built(RaiseLevel, st.integers(1, NEWEST_LEVEL), not_after),
     new_nodes,
-    built(PromoteNode, node_ids, not_after),
-    built(RemoveNode, node_ids, not_after),
     built(SetAccountLimits, st.none() | identifiers, account_limits, account_limits, not_after),
     of_money,
     of_the_venue,
     of_adjustments,
+    *(by_fields(row.kind) for row in TABLE if row.kind not in BY_HAND),
 )
 
 timestamps = st.just(0) | positive_integers

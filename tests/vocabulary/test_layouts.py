@@ -1,4 +1,4 @@
-"""A record, an event or a row gets new fields in one way, and its released fields stay as they are."""
+"""A record, an event or a row gets new fields in one way, and what is released stays as it is."""
 
 from pathlib import Path
 from typing import Annotated, NamedTuple
@@ -7,7 +7,7 @@ import pytest
 from msgspec import Struct
 
 from raftbook.vocabulary import events, records, snapshot_rows
-from raftbook.vocabulary.commands import Command
+from raftbook.vocabulary.commands import COMMAND_CLASSES, TABLE, Command, Malformed
 from raftbook.vocabulary.fields import Added
 from raftbook.vocabulary.layouts import layout_of
 from raftbook.vocabulary.snapshot_rows import plain, read_row, write_row
@@ -15,6 +15,7 @@ from raftbook.vocabulary.types import NEWEST_LEVEL
 from tests.support.releases import RELEASED_LEVEL
 
 KEPT = Path(__file__).with_name("layouts.txt")
+KEPT_COMMANDS = Path(__file__).with_name("commands.txt")
 
 
 class Pet(NamedTuple):
@@ -115,6 +116,16 @@ def test_the_fields_of_released_record_types_do_not_change(request):
     if request.config.getoption("--rewrite"):
         KEPT.write_text("\n".join(lines) + "\n")
     assert KEPT.read_text().splitlines() == lines, f"`pytest --rewrite {Path(__file__).name}` lists new fields"
+
+
+def test_a_released_command_keeps_its_level_number_names_and_role(request):
+    lines = [f"{row.level} {row.number} {row.op} {row.kind.__name__} {row.role.label}" for row in TABLE]
+    released = [line for line in KEPT_COMMANDS.read_text().splitlines() if int(line.split()[0]) <= RELEASED_LEVEL]
+    assert [line for line in lines if int(line.split()[0]) <= RELEASED_LEVEL] == released
+    assert dict(enumerate(COMMAND_CLASSES)) == {0: Malformed} | {row.number: row.kind for row in TABLE}
+    if request.config.getoption("--rewrite"):
+        KEPT_COMMANDS.write_text("\n".join(lines) + "\n")
+    assert KEPT_COMMANDS.read_text().splitlines() == lines, f"`pytest --rewrite {Path(__file__).name}` lists new ones"
 
 
 def is_released(field: str) -> bool:

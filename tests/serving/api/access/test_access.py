@@ -17,9 +17,10 @@ from raftbook.security.signing import (
     format_key,
     signed_headers,
 )
+from raftbook.serving.api.http.commands import COMMAND_ENDPOINTS
 from raftbook.serving.api.routes import api_with
 from raftbook.serving.process.node_app import NodeApp
-from raftbook.vocabulary.commands import CancelAll
+from raftbook.vocabulary.commands import TABLE, CancelAll
 from raftbook.vocabulary.types import Role
 from tests.support.api_keys import KeyAuth, creation_of, headers_for, key_of
 from tests.support.keyed_venue import (
@@ -92,67 +93,30 @@ NEEDED = {
     "GET /v1/trades/{symbol}": Role.READ,
     "GET /v1/transfers": Role.READ,
     "GET /v1/voters": Role.READ,
-    "DELETE /v1/orders": Role.TRADE,
-    "DELETE /v1/orders/by-client-id/{account}/{client_order_id}": Role.TRADE,
-    "DELETE /v1/orders/{order_id}": Role.TRADE,
-    "PATCH /v1/orders/by-client-id/{account}/{client_order_id}": Role.TRADE,
-    "PATCH /v1/orders/{order_id}": Role.TRADE,
-    "POST /v1/accounts/{account}/cancel-after": Role.TRADE,
     "POST /v1/commands": Role.TRADE,
-    "POST /v1/order-lists": Role.TRADE,
-    "POST /v1/orders": Role.TRADE,
-    "POST /v1/deposits": Role.MONEY,
-    "POST /v1/holds": Role.MONEY,
-    "POST /v1/holds/capture": Role.MONEY,
-    "POST /v1/holds/release": Role.MONEY,
-    "POST /v1/transfer-lists": Role.MONEY,
-    "POST /v1/transfers": Role.MONEY,
-    "POST /v1/withdrawals": Role.MONEY,
-    "DELETE /v1/cluster/nodes/{node_id}": Role.ADMIN,
     "DELETE /v1/fix/sessions/{sender}/{target}": Role.ADMIN,
-    "DELETE /v1/keys/{key_id}": Role.ADMIN,
     "GET /v1/cluster/configured-limits": Role.ADMIN,
     "GET /v1/cluster/invitation": Role.ADMIN,
     "GET /v1/cluster/nodes/{node_id}/certificate": Role.ADMIN,
-    "DELETE /v1/instruments/{symbol}/orders": Role.ADMIN,
     "GET /v1/accounts": Role.ADMIN,
     "GET /v1/money": Role.ADMIN,
     "GET /v1/adjustments": Role.ADMIN,
     "GET /v1/dry-run": Role.ADMIN,
     "POST /v1/dry-run": Role.ADMIN,
-    "POST /v1/dividends": Role.ADMIN,
-    "POST /v1/payments": Role.ADMIN,
-    "POST /v1/instruments/{symbol}/correction": Role.ADMIN,
-    "POST /v1/questions": Role.ADMIN,
-    "POST /v1/questions/{question}/correction": Role.ADMIN,
-    "POST /v1/questions/{question}/edit": Role.ADMIN,
-    "POST /v1/questions/{question}/refund": Role.ADMIN,
-    "POST /v1/questions/{question}/settle": Role.ADMIN,
-    "POST /v1/trades/{trade_id}/correction": Role.ADMIN,
     "GET /v1/keys": Role.ADMIN,
     "GET /v1/keys/{key_id}/hmac-secret": Role.ADMIN,
-    "PATCH /v1/accounts/{account}": Role.ADMIN,
-    "PATCH /v1/instruments/{symbol}": Role.ADMIN,
-    "POST /v1/accounts/{account}/credit": Role.ADMIN,
-    "POST /v1/assets": Role.ADMIN,
     "POST /v1/cluster/leader": Role.ADMIN,
-    "POST /v1/cluster/level": Role.ADMIN,
-    "POST /v1/cluster/nodes": Role.ADMIN,
-    "POST /v1/cluster/nodes/{node_id}/promote": Role.ADMIN,
-    "POST /v1/account-limits": Role.ADMIN,
-    "POST /v1/history/waive-references": Role.ADMIN,
     "POST /v1/fix/sessions/{sender}/{target}/end": Role.ADMIN,
     "POST /v1/fix/sessions/{sender}/{target}/reset": Role.ADMIN,
-    "POST /v1/instruments": Role.ADMIN,
-    "POST /v1/instruments/{symbol}/fees": Role.ADMIN,
-    "POST /v1/instruments/{symbol}/uncross": Role.ADMIN,
-    "POST /v1/instruments/{symbol}/limits": Role.ADMIN,
-    "POST /v1/instruments/{symbol}/schedule": Role.ADMIN,
-    "POST /v1/instruments/{symbol}/settle": Role.ADMIN,
-    "POST /v1/keys": Role.ADMIN,
     "POST /v1/roster": Role.ADMIN,
+    **{
+        f"{one.method} {one.path}".replace(":path", ""): row.role
+        for row in TABLE
+        for one in COMMAND_ENDPOINTS
+        if one.command == row.op
+    },
 }
-"""The role that each route needs; None: open. A new route has its line here."""
+"""The role that each route needs; None: open. tests/vocabulary/commands.txt records the roles of commands."""
 
 IN_PATHS = {
     "symbol": "ACME",
