@@ -102,9 +102,13 @@ HISTORY: Final = Part(
         **whole("records.history.worker", "adopted confirmation gap_fill joint_scan limits quarantine"),
         "records.history.worker.process": "_* run_slice !_ask_for_terms",
         "records.history.store": (
-            "*_extent _changing add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* "
-            "*scan* *remains index_of cut *remov* _delete_*"
+            "add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* *remains "
+            "index_of cut *remov*"
         ),
+        "records.history.storage.head": "*_extent changing",
+        "records.history.storage.block_table": "cut *delete*",
+        "records.history.storage.retention": "*",
+        "records.history.storage.upkeep": "*scan*",
         "records.history.blocks": "*_end* joins_head",
         "records.history.search.copies": "find_items items_among _packed_totals",
         "cluster.node.history_client": "* !_start_process !_serve !_tell_terms",

@@ -51,7 +51,7 @@ async def trade(client) -> None:
 
 
 def remove_history(nodes) -> None:
-    assert nodes.service.history.store.remove_before(2**62)
+    assert nodes.service.history.store.retention.remove_before(2**62)
 
 
 async def test_a_book_change_wakes_a_watch_and_a_rejection_does_not(me):

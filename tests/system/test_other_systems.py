@@ -51,7 +51,7 @@ def test_the_demo_runs_without_linux_only_features(tmp_path: Path):
 
 def test_the_history_database_enables_fullfsync(tmp_path):
     with closing(Store(tmp_path / HISTORY_NAME, is_durable=True)) as store:
-        assert store._pragma("fullfsync") == 1
+        assert store.file.pragma("fullfsync") == 1
 
 
 def test_the_sandbox_node_opens_sqlite_in_its_own_process_and_closes_it_on_reset(tmp_path, monkeypatch):

@@ -81,7 +81,10 @@ async def measure_history(bench: Bench) -> list[Measurement]:
     ):
         took_s = _fill(store, trades(bench.trades), bench.announce)
         _fill(short, trades(few, long_pause_ns), lambda _: None)
-        figures = {"bytes_per_trade": store.size_bytes() / bench.trades, "us_per_trade": 1e6 * took_s / bench.trades}
+        figures = {
+            "bytes_per_trade": store.file.size_bytes() / bench.trades,
+            "us_per_trade": 1e6 * took_s / bench.trades,
+        }
         size = Measurement(
             f"history of {bench.trades:,} trades",
             "1,000 accounts, 20 instruments; 1.5 orders end with each trade",
@@ -107,8 +110,8 @@ def _fill(store: Store, parts: Iterator[list[bytes]], announce: Callable[[str], 
             announce(f"{number * AT_ONCE:,} trades")
         began_at = time.process_time()
         store.add(store.index + AT_ONCE, items)
-        while not store.is_packed:
-            store.pack()
+        while not store.upkeep.is_packed:
+            store.upkeep.pack()
         took_s += time.process_time() - began_at
     return took_s
 

@@ -59,8 +59,8 @@ def write_beginning(plan: Plan, folder: Path) -> None:
                 _keep(store, state, results)
             results.append(_apply(state, timestamp, commands))
         _keep(store, state, results)
-        while not store.is_packed:
-            store.pack()
+        while not store.upkeep.is_packed:
+            store.upkeep.pack()
     for history in histories[1:]:
         shutil.copyfile(histories[0], history)
     exchange.registry.closed.kept = CLOSED_ORDERS_KEPT

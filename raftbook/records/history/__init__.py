@@ -22,6 +22,7 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     conversion.py       rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
     blocks.py           packs, finds and checks the blocks of items
     proofs.py           shows which log a file belongs to
+    storage/            the parts of the database: its file, blocks, head, retention and upkeep
     store.py            the database
     salvage.py          reads the intact parts of a damaged file
     recovered.py        reads the intact parts of the output of SQLite's .recover

@@ -76,7 +76,7 @@ def test_a_backup_with_an_old_history_format_is_restored_completely(tmp_path):
     create_backup(old, tmp_path / "earlier", *N1)
     restore_same_cluster(Backup.open(tmp_path / "earlier"), THREE, "n2", tmp_path)
     with closing(Store(tmp_path / "n2" / HISTORY_PATH, is_durable=False)) as store:
-        assert not store.is_converted
+        assert not store.upkeep.is_converted
         page = answered(store, FindItems(0, 22))
     assert (page.complete_from, page.through, decompress(page.items, page.item_count)) == (0, 22, items)
 

@@ -29,8 +29,8 @@ def write_node(folder, payment_count):
             take_in(store, node.enter(*commands), node.last_result)
         node.snapshot()
         with closing(ReferenceIndex(store, folder / REFERENCES_PATH)) as index:
-            store.before_removal = lambda log_index: index.secure(log_index, lambda _: True)
-            while store.remove_before(node.state.exchange.time):
+            store.retention.before_removal = lambda log_index: index.secure(log_index, lambda _: True)
+            while store.retention.remove_before(node.state.exchange.time):
                 pass
     return folder
 

@@ -56,10 +56,10 @@ def filled(path, up_to, *, gaps=(), removals=0) -> Store:
             store.add(index, trades(store.index, index), digest_of(index), Proof(ORIGIN, index, index))
         if next_begin:
             store.skip(next_begin)
-    while not store.is_packed:
-        store.pack()
+    while not store.upkeep.is_packed:
+        store.upkeep.pack()
     for _ in range(removals):
-        store.remove_oldest()
+        store.retention.remove_oldest()
     return store
 
 

@@ -57,9 +57,9 @@ def lasting(store: Store):
 
 
 def expire(store: Store, time: int) -> None:
-    while store.remove_before(time):
+    while store.retention.remove_before(time):
         pass
-    store.remove_candles(time)
+    store.retention.remove_candles(time)
 
 
 @pytest.mark.wide
@@ -76,7 +76,7 @@ def test_fee_and_deposit_totals_match_the_ledgers_after_any_pruning(tmp_path, li
                     fees[change.asset] += fine_units(*change.amount)
                 elif at <= index and change.cause in ("deposit", "withdraw", "transfer"):
                     came_in[change.account][change.asset] += fine_units(*change.amount)
-            assert totals_of(store, index) == (fees if store.is_converted else None, came_in), life
+            assert totals_of(store, index) == (fees if store.upkeep.is_converted else None, came_in), life
 
 
 @pytest.mark.wide
@@ -98,11 +98,11 @@ def test_daily_candles_and_totals_survive_pruning_during_a_history_copy(tmp_path
     with closing(filled(tmp_path / "a", weeks())) as store:
         before = lasting(store)
         for number in range(6):
-            store.remove_oldest()
+            store.retention.remove_oldest()
             with closing(Store(tmp_path / str(number), is_durable=False, terms=store.terms)) as copy:
                 gap_fill = GapFill(store, copy, Span(0, 0))
                 gap_fill.step()
-                (store, copy)[number % 2].remove_oldest()
+                (store, copy)[number % 2].retention.remove_oldest()
                 while not gap_fill.step():
                     pass
                 assert lasting(copy) == before
@@ -119,7 +119,7 @@ def test_totals_of_pruned_history_survive_a_rollback_only_if_the_same_log_is_rep
         store.cut(20)
         again = played if is_same_log else weeks(3 * HOUR_NS + 2)
         store.add(50, again.items(50, after=20))
-        store.remove_oldest()
+        store.retention.remove_oldest()
         assert totals_of(store, 50) == (None, None)
         store.add(again.index, again.items(after=50))
         expire(store, played.told[90].timestamp)
@@ -136,10 +136,10 @@ def test_fee_and_deposit_totals_are_unknown_if_pruned_history_was_incomplete(tmp
         if loss == "damage":
             row = store._connection.execute("SELECT * FROM blocks").fetchone()
             store.lose_block(row, store.span_of(row))
-        store.remove_oldest()
+        store.retention.remove_oldest()
         if loss == "earlier release":
             store._connection.execute("UPDATE removed SET last_index = last_index - 1")
-        store.remove_oldest()
+        store.retention.remove_oldest()
         totals, charts = lasting(store)
         assert (store.extent.gaps, totals) == ((), (None, None))
         assert charts[0].known_from
@@ -153,9 +153,9 @@ def test_query_results_do_not_change_while_a_legacy_index_is_compacted(tmp_path)
         pack(store)
     with closing(Store(tmp_path / "a", is_durable=False, terms=played.terms)) as store:
         answers = []
-        while not store.is_packed:
+        while not store.upkeep.is_packed:
             for _ in range(20 if answers else 0):
-                store.pack()
+                store.upkeep.pack()
             ledgers = [lines_of(store, one, holdings_of(played, one, played.index), "COIN", 20) for one in ACCOUNTS]
             answers.append((totals_of(store, played.index), ledgers))
         assert len(answers) > 2
@@ -203,9 +203,9 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
                     assert answer_of(reader, question).lines[0].symbol == f"P{count if newest_first else 1}"
                 assert all(answer_of(reader, question).row for question in (FindFees(), FindCameIn(count)))
             lookups = len(asked)
-            store.remove_oldest()
+            store.retention.remove_oldest()
             store._connection.set_progress_handler(lambda: instructions.append(None), 1)
-            store.remove_oldest()
+            store.retention.remove_oldest()
             store.cut(count - 3)
         return lookups, sum(sizes), len(instructions)
 
@@ -219,7 +219,7 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
 @pytest.mark.wide
 def test_the_forecast_of_days_until_the_history_is_full_uses_the_last_seven_days(tmp_path):
     with closing(products(tmp_path / "a", 24 * 28, [])) as store:
-        limit = store.size_bytes() * 4 // 3 * 1_000 // 845  # The write-ahead file gets a quarter.
+        limit = store.file.size_bytes() * 4 // 3 * 1_000 // 845  # The write-ahead file gets a quarter.
         said = [filling_of(answered(store, FindRoom(limit, START_NS + day * DAY_NS)), 0) for day in (28, 33, 36)]
     rate = "is 84 % full; at the rate of the last 7 days, it has room for"
     assert said == [f"{rate} 5 days", f"{rate} 17 days", "is 84 % full; it has not grown lately"]

@@ -9,6 +9,7 @@ from raftbook.market_data.candles import HOUR_NS, MINUTE_NS, SECOND_NS
 from raftbook.market_data.minutes import minutes_of
 from raftbook.records.history.items import log_index_of
 from raftbook.records.history.lookups import FindCandles
+from raftbook.records.history.storage.block_table import BlockTable
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind
@@ -65,19 +66,19 @@ def test_candles_equal_those_of_the_standing_trades_through_cuts_restarts_and_re
             store.cut(max(0, end - numbers.randint(1, 9)))
             check(store, items, busted_at)
         elif numbers.random() < 0.3:
-            while not store.is_packed:
-                store.pack()
+            while not store.upkeep.is_packed:
+                store.upkeep.pack()
             store.close()
             store = Store(tmp_path / "history", is_durable=False, terms=terms())
     with closing(store):
-        while store.remove_oldest():
+        while store.retention.remove_oldest():
             check(store, items, busted_at, ["1d"])
 
 
 def test_a_day_whose_first_trades_are_deleted_keeps_its_candle(tmp_path):
     with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
         store.add(16, [trade(index, time=START_NS + index * HOUR_NS, price=index) for index in range(1, 17)])
-        store.remove_oldest()
+        store.retention.remove_oldest()
         store.add(17, [bust(17, START_NS + 17 * HOUR_NS, 16)])
         (day,), hours = (answered(store, FindCandles("ACME", name, 100)).candles for name in ("1d", "1h"))
         assert (day.open, day.trade_count, hours[-1].close) == (1, 16, 15)
@@ -88,20 +89,20 @@ def test_a_recount_takes_out_the_busts_that_an_earlier_release_neither_indexed_n
     items, busted_at = market(Random(seed), 160)
     with monkeypatch.context() as earlier, closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as old:
         earlier.setattr("raftbook.records.history.postings.FILL_CORRECTED", None)
-        earlier.setattr(Store, "_take_busts", lambda _self, _blocks, rest: rest)
+        earlier.setattr(BlockTable, "_take_busts", lambda _self, _blocks, rest: rest)
         old.add(120, items[:120])
-        old.note_scan()
-    monkeypatch.setattr("raftbook.records.history.store._BLOCKS_RECOUNTED_AT_ONCE", 3)
+        old.upkeep.note_scan()
+    monkeypatch.setattr("raftbook.records.history.storage.upkeep._BLOCKS_RECOUNTED_AT_ONCE", 3)
     with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
         store.add(121, items[120:121])
         with pytest.raises(AssertionError):
             check(store, items, busted_at)
-        while not store.is_recounted:
-            store.recount()
+        while not store.upkeep.is_recounted:
+            store.upkeep.recount()
         check(store, items, busted_at)
     with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
-        assert store.is_scanned
-        assert store.is_recounted
+        assert store.upkeep.is_scanned
+        assert store.upkeep.is_recounted
         store.add(160, items[121:])  # Counting a minute again must not bring an old bust's trade back.
         check(store, items, busted_at)
         store.cut(100)

@@ -10,7 +10,8 @@ from raftbook.records.history.blocks import decompress, joins_head
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.joints import Joints
 from raftbook.records.history.lookups import FindItems
-from raftbook.records.history.store import open_to_read, read_extent
+from raftbook.records.history.storage.head import read_extent
+from raftbook.records.history.storage.sqlite_file import open_to_read
 from raftbook.records.history.worker import joint_scan
 from raftbook.records.history.worker.gap_fill import GapFill
 from raftbook.records.history.worker.messages import Missing
@@ -178,7 +179,7 @@ def test_a_scan_finds_a_missing_trade_despite_concurrent_pruning(tmp_path, remov
         store.add_page(6, items, may_have_gaps=True)
         assert (scan := joint_scan.JointScan()).step(store) is None
         for _ in range(removals):
-            store.remove_oldest()
+            store.retention.remove_oldest()
         assert next(filter(None, (scan.step(store) for _ in items))) == [(5, 6)]
 
 
@@ -232,13 +233,13 @@ class TestGapRepair:
         gap_fill.supplied(last_page)
         assert any(gap_fill.step() for _ in range(4))
         assert (copy.extent, trades_of(copy)) == (Extent(30, 0, ((0, 1), *gaps)), kept)
-        assert (copy.marks(), copy.is_scanned) == ({10: b"ten", 30: digest_of(30)}, True)
+        assert (copy.marks(), copy.upkeep.is_scanned) == ({10: b"ten", 30: digest_of(30)}, True)
         assert [*copy.read_proofs()] == [*stores[0].read_proofs()]
 
     def test_a_history_copy_is_obsolete_if_its_source_prunes_entries_not_yet_copied(self, stores):
         gap_fill = GapFill(*stores, Span(0, 0))
         gap_fill.step()
-        assert [stores[0].remove_oldest() and gap_fill.is_overtaken for _ in range(2)] == [False, True]
+        assert [stores[0].retention.remove_oldest() and gap_fill.is_overtaken for _ in range(2)] == [False, True]
 
     @pytest.mark.parametrize("trimmed", [0, 1], ids=["source", "copy"])
     @pytest.mark.parametrize("gap", [Span(0, 1), Span(0, 0)], ids=["filled", "copied"])
@@ -247,7 +248,7 @@ class TestGapRepair:
         if gap_fill.missing:
             gap_fill.supplied((1, [trade(1)]))
         gap_fill.step()
-        stores[trimmed].remove_oldest()
+        stores[trimmed].retention.remove_oldest()
         assert any(gap_fill.step() for _ in range(4))
         assert (stores[1].has_whole_remains, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
 

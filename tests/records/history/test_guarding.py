@@ -17,7 +17,9 @@ from raftbook.basics.file_names import HISTORY_NAME, REFERENCES_NAME
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.lookups import FindItems, Items, Page
 from raftbook.records.history.search.answering import answer
-from raftbook.records.history.store import Store, open_to_read
+from raftbook.records.history.storage.retention import Retention
+from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.store import Store
 from raftbook.records.history.worker.adopted import ADOPTED_NAME
 from raftbook.records.history.worker.messages import (
     AgreedTime,
@@ -233,7 +235,7 @@ def expiry(index):
 
 def test_resent_log_entries_are_stored_only_once(node):
     node.start(told(0, 10), told(5, 20), told(8, 9), told(9, 20), told(15, 15), sync(21), Sync(19, b""), ASK, seconds=2)
-    assert node.heard.pop("Filled").ratio == round(node.store.size_bytes() / (0.75 * MOST_BYTES), 3)
+    assert node.heard.pop("Filled").ratio == round(node.store.file.size_bytes() / (0.75 * MOST_BYTES), 3)
     assert node.store.marks() == {15: digest_of(15), 20: digest_of(20)}
     node.say(replace(told(18, 18), digest=b""), *map(sync, range(1, 10)), seconds=2)
     assert "Filled" not in node.heard
@@ -251,7 +253,7 @@ def test_a_failed_write_is_tried_again(node, error):
 @pytest.mark.parametrize("is_durable", [False, True])
 def test_sqlite_uses_the_configured_durability_and_size_settings(node, is_durable):
     node.start(is_durable=is_durable)
-    assert [*map(node.store._pragma, ("synchronous", "journal_size_limit"))] == [is_durable, MOST_BYTES // 8]
+    assert [*map(node.store.file.pragma, ("synchronous", "journal_size_limit"))] == [is_durable, MOST_BYTES // 8]
 
 
 def test_an_outside_reader_delays_the_sqlite_checkpoint_until_it_leaves(node, disk):
@@ -524,8 +526,8 @@ def test_trades_missing_from_a_history_file_are_reported_as_gaps(node):
     with closing(filled(node.path, 0)) as store:
         store.add_page(30, [trade(index) for index in range(1, 31) if index not in (5, 11, 17, 28)], may_have_gaps=True)
     node.start(told(30, 30), ASK)
-    assert node.store.is_scanned
-    assert node.store.is_recounted
+    assert node.store.upkeep.is_scanned
+    assert node.store.upkeep.is_recounted
 
 
 def test_an_unusable_history_import_file_raises_an_alert(node):
@@ -552,8 +554,8 @@ def test_slow_pruning_does_not_delay_queries(node, monkeypatch):
         node.now += 0.1
         return remove(*arguments)
 
-    remove = Store.remove_before
-    monkeypatch.setattr(Store, "remove_before", slowly)
+    remove = Retention.remove_before
+    monkeypatch.setattr(Retention, "remove_before", slowly)
     node.start(told(0, 40), expiry(16), ASK)
     node.source = None
     node.say(told(50, 50), expiry(40), seconds=3)
@@ -596,7 +598,7 @@ def test_bad_blocks_are_kept_until_a_peer_has_restored_them(node):
 def test_a_corrupt_block_of_already_pruned_entries_is_not_saved_aside(node):
     with closing(filled(node.path, 0)) as store:
         store.add(2, [trade(1 + (number > 12), number) for number in range(1, 19)])
-        store.remove_oldest()
+        store.retention.remove_oldest()
     change(node.path, bad_block(9))
     node.start(ASK)
 
@@ -682,7 +684,7 @@ def test_failed_indexing_is_retried_after_a_minute(node):
     with node.failing("pack"):
         node.start(told(0, 30), ASK, seconds=3)
     node.say(seconds=60)
-    assert node.store.is_packed
+    assert node.store.upkeep.is_packed
 
 
 def test_a_format_conversion_waits_for_disk_space_and_running_searches(node, disk):

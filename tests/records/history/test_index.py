@@ -16,8 +16,7 @@ from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import without_details
 from raftbook.records.history import blocks as blocks_module
 from raftbook.records.history import sections
-from raftbook.records.history import store as store_module
-from raftbook.records.history.blocks import decompress
+from raftbook.records.history.blocks import decompress, read_fresh
 from raftbook.records.history.items import ACCEPTED, place_of
 from raftbook.records.history.lookups import (
     CLOSES,
@@ -34,6 +33,7 @@ from raftbook.records.history.lookups import (
     FoundItem,
 )
 from raftbook.records.history.search.answering import answer
+from raftbook.records.history.storage import block_table, retention, sqlite_file
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
@@ -50,9 +50,9 @@ ENDED = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
 @pytest.fixture(autouse=True, scope="module")
 def deep_tree():
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store_module, "ITEMS_PER_BLOCK", 4)
-        patch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 5)
-        patch.setattr(store_module, "BLOCKS_CONVERTED_AT_ONCE", 2)
+        patch.setattr(block_table, "ITEMS_PER_BLOCK", 4)
+        patch.setattr(retention, "BLOCKS_REMOVED_AT_ONCE", 5)
+        patch.setattr(block_table, "BLOCKS_CONVERTED_AT_ONCE", 2)
         patch.setattr(sections, "BLOCKS_PER_SECTION", 6)
         patch.setattr(sections, "CHILDREN", 3)
         patch.setattr(sections, "_ROWS_PER_STEP", 4)
@@ -65,8 +65,8 @@ def market() -> Played:
 
 
 def pack(store: Store) -> None:
-    while not store.is_packed:
-        store.pack()
+    while not store.upkeep.is_packed:
+        store.upkeep.pack()
 
 
 @pytest.mark.wide
@@ -137,7 +137,7 @@ def all_items(store: Store) -> list[bytes]:
     """Read without the index."""
     with closing(store.connect()) as reader:
         blocks = reader.connection.execute("SELECT items, item_count FROM blocks ORDER BY number").fetchall()
-        return [item for block in blocks for item in decompress(*block)] + store_module.read_fresh(reader.connection)
+        return [item for block in blocks for item in decompress(*block)] + read_fresh(reader.connection)
 
 
 def assert_right(store: Store, oracle: Oracle, asked: list[Find], order_ids: list[int]) -> None:
@@ -206,9 +206,9 @@ def test_queries_match_the_oracle_after_random_file_operations(earlier, steps, a
                 store.add(index, played.items(index, after=store.index))
             elif step == "pack":
                 for _ in range(size):
-                    store.pack()
-            elif step == "convert" and not store.is_converted:
-                store.convert()
+                    store.upkeep.pack()
+            elif step == "convert" and not store.upkeep.is_converted:
+                store.upkeep.convert()
             elif step == "reopen":
                 store.close()
                 store = Store(path, is_durable=False)
@@ -216,9 +216,9 @@ def test_queries_match_the_oracle_after_random_file_operations(earlier, steps, a
                 store.cut(max(store.extent.removed_up_to, store.index - size))
             elif step == "remove":
                 for _ in range(size // 10):
-                    store.remove_oldest()
+                    store.retention.remove_oldest()
             elif step == "expire":
-                while store.remove_before(START_NS + size * 7_000_000_000):
+                while store.retention.remove_before(START_NS + size * 7_000_000_000):
                     pass
         with closing(store):
             items = all_items(store)
@@ -234,7 +234,7 @@ def test_a_search_sees_the_history_as_it_was_when_it_began(tmp_path):
         with closing(store.connect()) as reader:
             store.add(ENTRIES, played.items(after=100))
             pack(store)
-            store.remove_oldest()
+            store.retention.remove_oldest()
             for question in EVERYTHING:
                 assert answer_of(reader, question).answers == Oracle(played.items(100)).find(question)
 
@@ -243,7 +243,7 @@ def test_pruning_blocks_also_removes_their_index_rows(tmp_path):
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         store.add(ENTRIES, market().items())
         pack(store)
-        while store.remove_oldest():
+        while store.retention.remove_oldest():
             pass
         with closing(store.connect()) as reader:
             assert reader.connection.execute("SELECT count(*) FROM postings").fetchone() == (0,)
@@ -270,8 +270,8 @@ def assert_whole(store: Store) -> None:
 
 
 def convert(store: Store) -> None:
-    while not store.is_converted:
-        store.convert()
+    while not store.upkeep.is_converted:
+        store.upkeep.convert()
         pack(store)
 
 
@@ -287,7 +287,7 @@ def test_candles_never_show_wrong_values_during_a_format_conversion(earlier_file
         store.add(120, market().items(120, after=store.index))
         new.add(120, market().items(120))
         unknown_count = 0
-        while not store.is_converted:
+        while not store.upkeep.is_converted:
             for question in charts:
                 for found, true in zip(answered(store, question).candles, answered(new, question).candles, strict=True):
                     assert without_details(found) == without_details(true)
@@ -298,7 +298,7 @@ def test_candles_never_show_wrong_values_during_a_format_conversion(earlier_file
             found, true = (answered(one, exact[0]).windows["ACME"][0] for one in (store, new))
             assert found._replace(taker_buy_notional=true.taker_buy_notional, detailed_count=true.trade_count) == true
             assert answered(store, exact[1]) == answered(new, exact[1])
-            store.convert()
+            store.upkeep.convert()
         assert unknown_count
         for question in charts + exact:
             assert answered(store, question) == answered(new, question)
@@ -317,7 +317,7 @@ def test_a_conversion_that_is_killed_at_any_statement_loses_nothing(earlier_file
         return connection
 
     with monkeypatch.context() as patch:
-        patch.setattr(store_module, "_CACHE_KIB", 1)
+        patch.setattr(sqlite_file, "_CACHE_KIB", 1)
         patch.setattr(sqlite3, "connect", watched)
         files[1].touch()
         with closing(Store(earlier_file, is_durable=False)) as store:
@@ -339,7 +339,7 @@ def test_a_full_disk_stops_a_conversion_and_loses_nothing(earlier_file):
     failures = 0
     with closing(Store(earlier_file, is_durable=False)) as store:
         (pages,) = store._connection.execute("PRAGMA page_count").fetchone()
-        while not store.is_converted:
+        while not store.upkeep.is_converted:
             store._connection.execute(f"PRAGMA max_page_count={pages + failures}")
             try:
                 convert(store)
@@ -352,7 +352,7 @@ def test_a_full_disk_stops_a_conversion_and_loses_nothing(earlier_file):
 
 def test_an_earlier_release_refuses_a_converted_file_without_damaging_it(earlier_file):
     with closing(Store(earlier_file, is_durable=False)) as store:
-        store.convert()
+        store.upkeep.convert()
     for _ in range(2):  # In the middle of the conversion, and after it.
         with closing(sqlite3.connect(earlier_file)) as file:
             assert file.execute("PRAGMA user_version").fetchone() == (1,)  # It deletes a file of another version.

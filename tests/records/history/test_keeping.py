@@ -9,12 +9,14 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.basics.file_names import HISTORY_NAME
-from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.lookups import Find, Items
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.store import Store, open_to_read, read_extent
+from raftbook.records.history.storage import block_table, retention, sqlite_file
+from raftbook.records.history.storage.head import read_extent
+from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.store import Store
 from raftbook.records.history.worker.adopted import ADOPTED_NAME
 from raftbook.records.history.worker.messages import (
     AgreedTime,
@@ -46,9 +48,9 @@ END = 200
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 24)
-    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 4)
-    monkeypatch.setattr(store_module, "_PAGE_BYTES", 2_048)
+    monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", 24)
+    monkeypatch.setattr(retention, "BLOCKS_REMOVED_AT_ONCE", 4)
+    monkeypatch.setattr(sqlite_file, "_PAGE_BYTES", 2_048)
     monkeypatch.setattr("raftbook.records.history.proofs._ENTRIES_PER_PART", 10)
 
 

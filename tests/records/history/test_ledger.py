@@ -8,12 +8,12 @@ import msgspec
 import pytest
 
 from raftbook.records.history import past_amounts, sections
-from raftbook.records.history import store as store_module
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines, PastBalance
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
+from raftbook.records.history.storage import block_table, retention
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
@@ -30,9 +30,9 @@ pytestmark = pytest.mark.xdist_group("history")
 
 @pytest.fixture(autouse=True)
 def deep_tree(monkeypatch):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 4)
-    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 5)
-    monkeypatch.setattr(store_module, "BLOCKS_CONVERTED_AT_ONCE", 2)
+    monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", 4)
+    monkeypatch.setattr(retention, "BLOCKS_REMOVED_AT_ONCE", 5)
+    monkeypatch.setattr(block_table, "BLOCKS_CONVERTED_AT_ONCE", 2)
     monkeypatch.setattr(sections, "BLOCKS_PER_SECTION", 6)
     monkeypatch.setattr(sections, "CHILDREN", 3)
 
@@ -86,9 +86,9 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
             store.skip(index, of_kind(played.items(index), TRADE)[-5:])
         elif step == "pack":
             for _ in range(size):
-                store.pack()
-        elif step == "convert" and not store.is_converted:
-            store.convert()
+                store.upkeep.pack()
+        elif step == "convert" and not store.upkeep.is_converted:
+            store.upkeep.convert()
         elif step == "reopen":
             store.close()
             # Without terms, its sections stay as those of earlier releases.
@@ -96,9 +96,9 @@ def live(path, played: Played, numbers: Random, losses=("remove", "expire", "gap
         elif step == "cut":
             store.cut(max(store.extent.removed_up_to, store.index - size))
         elif step == "remove":
-            store.remove_oldest()
+            store.retention.remove_oldest()
         elif step == "expire":
-            while store.remove_before(played.told[size].timestamp):
+            while store.retention.remove_before(played.told[size].timestamp):
                 pass
     store.terms = played.terms
     return store
@@ -179,7 +179,7 @@ def test_fee_totals_match_the_ledger_or_are_unknown_if_history_is_missing(tmp_pa
             if life % 2:
                 pack(store)
             row = answered(store, FindFees()).row
-            assert (row is None) == (store.extent.complete_from > 0 or not store.is_converted)
+            assert (row is None) == (store.extent.complete_from > 0 or not store.upkeep.is_converted)
         outcomes.add(row is None)
         if row is not None:
             fees = Counter(fees_in(row))
@@ -207,8 +207,8 @@ def test_converting_an_old_format_file_fills_in_missing_ledger_balances(tmp_path
     write_earlier_file(path, played.items(60), 60, items_per_block=10)
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         before = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
-        while not store.is_converted:
-            store.convert()
+        while not store.upkeep.is_converted:
+            store.upkeep.convert()
         after = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
     assert (before[0], before[-1]) == (after[0], after[-1])
     assert {old == new for old, new in zip(before, after, strict=True)} == {True, False}

@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from raftbook.records.history import store as store_module
 from raftbook.records.history.lookups import Find, FindAcceptances
 from raftbook.records.history.selection import order_id_in
+from raftbook.records.history.storage import block_table
 from raftbook.records.history.store import Store
 from raftbook.serving.service.list_pasts import find_lists, known_lists
 from raftbook.serving.service.order_pasts import changes_of
@@ -22,7 +22,7 @@ from tests.support.memory_node import MemoryNode
 
 @pytest.fixture
 def store(tmp_path, monkeypatch):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 8)
+    monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", 8)
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         yield store
 

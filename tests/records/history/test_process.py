@@ -10,7 +10,6 @@ import pytest
 
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.market_data.candles import without_details
-from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.checksums import refusing_damage
 from raftbook.records.history.conversion import ADDED_PAGES
@@ -25,6 +24,7 @@ from raftbook.records.history.lookups import (
     Items,
     Page,
 )
+from raftbook.records.history.storage import block_table, retention, sqlite_file
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import (
     AgreedTime,
@@ -63,9 +63,9 @@ QUESTIONS = (
 
 @pytest.fixture(autouse=True)
 def small_and_quick(monkeypatch):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", 24)
-    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 4)
-    monkeypatch.setattr(store_module, "_PAGE_BYTES", 2_048)
+    monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", 24)
+    monkeypatch.setattr(retention, "BLOCKS_REMOVED_AT_ONCE", 4)
+    monkeypatch.setattr(sqlite_file, "_PAGE_BYTES", 2_048)
     monkeypatch.setattr("raftbook.records.history.sections.BLOCKS_PER_SECTION", 16)
     for name in ("_WAIT_S", "_FETCH_RETRY_S", "_AWAIT_LOG_S", "_COPY_RETRY_S", "_INDEX_RETRY_S"):
         monkeypatch.setattr(f"raftbook.records.history.worker.process.{name}", 0.01)
@@ -80,7 +80,7 @@ def written(path, played: Played, up_to: int) -> Store:
     store = Store(path, is_durable=False)
     for index in range(1, up_to + 1):
         take_in(store, index, played.told[index])
-        store.pack()
+        store.upkeep.pack()
     return store
 
 
@@ -502,7 +502,7 @@ def test_a_repair_that_fills_the_disk_is_aborted_without_pruning_history(tmp_pat
 
 @pytest.mark.parametrize("items_per_block", [24, 100_000])
 def test_expired_history_is_pruned_even_without_trading(tmp_path, played, monkeypatch, items_per_block):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", items_per_block)
+    monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", items_per_block)
     monkeypatch.setattr("raftbook.records.history.worker.process.TIME_SLICE_S", 60.0)  # Trim fully before answering.
     monkeypatch.setattr(time, "time_ns", lambda: played.time + 365 * DAY_NS)  # The machine's clock does not count.
     with history(tmp_path, keep_days=2) as node:

@@ -41,7 +41,7 @@ def test_corrupt_command_ids_in_a_history_file_are_ignored(store):
     assert [*store.read_proofs()] == [(ORIGIN, 25, 25), (ORIGIN, 10, 10)]
     store._connection.execute("UPDATE proofs SET sequence = 1 WHERE log_index = 25")
     assert [*store.read_proofs()] == [(ORIGIN, 10, 10)]
-    store.remove_oldest()
+    store.retention.remove_oldest()
     assert [*store.read_proofs()] == [(ORIGIN, 10, 10)]
     store._connection.execute("DROP TABLE proofs")
     assert [*store.read_proofs()] == []

@@ -14,7 +14,6 @@ import pytest
 
 from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
-from raftbook.records.history import store as store_module
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import ACCEPTED, PREVENTED, decode_match, decode_order_event, place_of
 from raftbook.records.history.lookups import (
@@ -33,6 +32,7 @@ from raftbook.records.history.lookups import (
     FindWindows,
 )
 from raftbook.records.history.selection import items_of
+from raftbook.records.history.storage import block_table, retention
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
@@ -49,8 +49,8 @@ pytestmark = [pytest.mark.campaign, pytest.mark.xdist_group("history")]
 
 @pytest.fixture(autouse=True)
 def small_blocks(monkeypatch):
-    monkeypatch.setattr(store_module, "ITEMS_PER_BLOCK", SMALL_BLOCK)
-    monkeypatch.setattr(store_module, "BLOCKS_REMOVED_AT_ONCE", 1)
+    monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", SMALL_BLOCK)
+    monkeypatch.setattr(retention, "BLOCKS_REMOVED_AT_ONCE", 1)
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +63,7 @@ def filled_file(tmp_path_factory, played):
     """Each test gets a copy."""
     folder = tmp_path_factory.mktemp("history")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(store_module, "ITEMS_PER_BLOCK", SMALL_BLOCK)
+        patch.setattr(block_table, "ITEMS_PER_BLOCK", SMALL_BLOCK)
         opened(folder, played).close()
     return folder / "history.sqlite"
 
@@ -80,7 +80,7 @@ def opened(folder, played: Played, name="history.sqlite") -> Store:
     for index, told in played.told.items():
         take_in(store, index, told)
         if index % 3 == 0:
-            store.pack()
+            store.upkeep.pack()
     return store
 
 
@@ -192,7 +192,7 @@ def test_pagination_neither_skips_nor_repeats_rows_while_new_trades_arrive(tmp_p
             market.play(2)
         for index in range(before + 1, market.index + 1):
             take_in(store, index, market.told[index])
-            store.pack()
+            store.upkeep.pack()
     assert [(trade_of(answer), answer.note) for answer in down] == at_first[::-1]
     assert [(trade_of(answer), answer.note) for answer in up] == fills_of(market)
     store.close()
@@ -313,11 +313,11 @@ def test_rolling_24_hour_statistics_cover_the_window_that_ends_with_the_current_
 
 def test_pruning_removes_the_oldest_items_and_answers_say_where_history_starts(store, played):
     whole = fills_of(played)
-    before = store.size_bytes()
+    before = store.file.size_bytes()
     charts = {name: answered(store, FindCandles("ACME", name, 10_000)).candles for name in CANDLE_INTERVALS}
     for _ in range(20):
-        assert store.remove_oldest()
-    assert store.size_bytes() < before
+        assert store.retention.remove_oldest()
+    assert store.file.size_bytes() < before
     page = answered(store, Find("fills", 100_000))
     assert 0 < page.complete_from <= played.index
     known = [(trade, note) for trade, note in whole if trade.log_index >= page.complete_from]
@@ -332,7 +332,7 @@ def test_pruning_removes_the_oldest_items_and_answers_say_where_history_starts(s
     assert len(answered(store, FindCandles("ACME", "1m", 10_000)).candles) < len(charts["1m"])
     seconds = answered(store, FindCandles("ACME", "1s", 10_000))
     assert seconds.candles[0].start >= seconds.known_from
-    while store.remove_oldest():
+    while store.retention.remove_oldest():
         pass
     assert len(answered(store, Find("fills", 100_000)).answers) < 24 * 2
 
@@ -352,7 +352,7 @@ def test_a_checksum_does_not_depend_on_how_items_are_packed(store, played, monke
 
 def test_a_running_search_does_not_block_a_sync(tmp_path, monkeypatch):
     """A checkpoint would wait for the search, which never ends here."""
-    monkeypatch.setattr("raftbook.records.history.store._BUSY_MS", 3_600_000)
+    monkeypatch.setattr("raftbook.records.history.storage.sqlite_file._BUSY_MS", 3_600_000)
     store = Store(tmp_path / "history.sqlite")
     with contextlib.closing(store.connect()):
         store.add(1, [])
@@ -383,8 +383,8 @@ def test_a_history_copied_from_a_peer_gives_the_same_answers(tmp_path, store, pl
         items = answered(store, FindItems(other.index, 800, len(other.begun)))
         assert items.item_count <= page_items
         other.add_page(items.through, decompress(items.items, items.item_count))
-        while not other.is_packed:
-            other.pack()
+        while not other.upkeep.is_packed:
+            other.upkeep.pack()
     for index in range(801, played.index + 1):
         take_in(other, index, played.told[index])
     for question in (

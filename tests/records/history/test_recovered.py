@@ -24,8 +24,8 @@ WATERMARKS = {"n1-a": 7}
 @pytest.fixture(autouse=True)
 def small(monkeypatch):
     for name, value in {
-        "store.ITEMS_PER_BLOCK": 12,
-        "store._PAGE_BYTES": PAGE_BYTES,
+        "storage.block_table.ITEMS_PER_BLOCK": 12,
+        "storage.sqlite_file._PAGE_BYTES": PAGE_BYTES,
         "search.copies.PAGE_ITEMS": 50,
     }.items():
         monkeypatch.setattr(f"raftbook.records.history.{name}", value)
@@ -157,10 +157,10 @@ def with_abandoned_past(store):
 
 
 @pytest.mark.parametrize("step", [pytest.param(13, marks=pytest.mark.system), pytest.param(1, marks=pytest.mark.long)])
-@pytest.mark.parametrize("change", [with_gap, with_abandoned_past, Store.remove_oldest])
+@pytest.mark.parametrize("change", [with_gap, with_abandoned_past, Store.retention.remove_oldest])
 def test_a_zeroed_page_never_makes_incorrect_data_count_as_complete(tmp_path, played, change, step, monkeypatch):
     require_sqlite()
-    monkeypatch.setattr("raftbook.records.history.store.BLOCKS_REMOVED_AT_ONCE", 8)
+    monkeypatch.setattr("raftbook.records.history.storage.retention.BLOCKS_REMOVED_AT_ONCE", 8)
     path = written(tmp_path, played, change)
     sound, counts = path.read_bytes(), []
     for page in range(1, len(sound) // PAGE_BYTES + 1, step):

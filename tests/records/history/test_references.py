@@ -120,7 +120,7 @@ class Node:
 
     def trim(self):
         """Lets retention remove all but the last item."""
-        while self.store.remove_before(self.log.now):
+        while self.store.retention.remove_before(self.log.now):
             pass
 
     def copy_from(self, peer, between_pages=lambda: None):
@@ -389,7 +389,7 @@ def test_a_backup_of_this_log_is_adopted_and_another_is_not(log, node, new_node)
     node.search()
     backup = shutil.copy(node.path, node.folder / "backup")
     log.pay(5, node)
-    while node.store.remove_before(log.now - 10_000):
+    while node.store.retention.remove_before(log.now - 10_000):
         pass
     node.restart(without=REFERENCES_NAME)
     shutil.copy(other.path, node.folder / ADOPTED_REFERENCES_NAME)

@@ -8,7 +8,7 @@ import pytest
 from raftbook.records.history import salvage as salvage_module
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.salvage import Salvage
-from raftbook.records.history.store import open_to_read
+from raftbook.records.history.storage.sqlite_file import open_to_read
 from raftbook.records.history.worker import quarantine
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.records.history.counted import (
@@ -127,7 +127,7 @@ def test_undamaged_daily_candles_and_totals_survive_two_repairs(tmp_path, copy):
 @pytest.mark.parametrize("removed", [0, 1])
 def test_damaged_totals_count_as_lost_only_if_history_was_pruned(tmp_path, copy, removed):
     with closing(filled(path := tmp_path / "a", 22)) as store:
-        store.remove_before(time_of(1) + removed)
+        store.retention.remove_before(time_of(1) + removed)
         sums = store.read_retained_totals().sums
     change(path, "INSERT INTO removed_sums VALUES ('x', 'y', 'z')")
     assert (salvaged(path, copy)[0].has_lost_totals, copy.read_retained_totals().sums) == (removed, sums)
@@ -179,7 +179,7 @@ def test_salvage_retries_a_failed_read_once(tmp_path, copy, monkeypatch, failure
 def test_salvage_does_not_bring_back_pruned_entries(tmp_path, copy):
     with closing(filled(path := tmp_path / "a", 0)) as store:
         store.add(4, [trade(1 + (number - 1) // 10, number) for number in range(1, 41)])
-        store.remove_oldest()
+        store.retention.remove_oldest()
     assert (salvaged(path, copy)[1], copy.extent, trades_of(copy), fees_of(copy)) == (True, Extent(4, 1), "11-40", 40)
 
 

@@ -79,7 +79,7 @@ class MemoryHistory:
         try:
             found = answer_of(reader, question)
         finally:
-            if not store.is_in_memory:
+            if not store.file.is_in_memory:
                 reader.close()
         assert isinstance(found, kind)
         return found
@@ -96,6 +96,6 @@ class MemoryHistory:
             self._store.terms = TermsCache(partial(_terms_in, self._state))
         if self._index is not None and self._index > self._store.index:
             self._store.add(self._index, self._items)
-            self._store.pack()
+            self._store.upkeep.pack()
         self._index, self._items, self._size_bytes = None, [], 0
         return self._store

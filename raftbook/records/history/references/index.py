@@ -340,7 +340,7 @@ class ReferenceIndex:
         proof = self._unproven or (proof if proof and proof.log_index >= self._paid_index else None)
         # A loss of power can take the entries after the witness from the log, and give their indexes to others.
         sure_index = max(witness.log_index, store.extent.removed_up_to)
-        store.sync()
+        store.file.sync()
         self._keep(replace(stored, witness=witness, proof=proof, days=self._days))
         yield from self._file.adding([*self._waiting.values()], cutoff)
         coverage = self._coverage = self._coverage.since(cutoff)

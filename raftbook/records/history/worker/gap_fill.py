@@ -68,8 +68,8 @@ class GapFill:
     def step(self) -> bool:
         """Copies one page, unless it must come from a peer. Returns whether the copy can replace the source."""
         source, copy = self._source, self.copy
-        while not copy.is_packed:
-            copy.pack()
+        while not copy.upkeep.is_packed:
+            copy.upkeep.pack()
         if self.missing is not None:
             return False
         up_to = self.gap.after if copy.index < self.gap.after else source.index
@@ -86,5 +86,5 @@ class GapFill:
         # since, but they still make the copy's totals incomplete.
         copied_gaps = (*gaps, *without(self._first_gaps, self.gap))
         copy.succeed(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
-        copy.note_scan()
+        copy.upkeep.note_scan()
         return True

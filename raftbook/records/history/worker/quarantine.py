@@ -15,7 +15,9 @@ from raftbook.basics.durable_files import replacing, write_whole
 from raftbook.basics.systems import sync_names
 from raftbook.records.history.checksums import DamagedFileError, checksum, refusing_damage
 from raftbook.records.history.extent import Span, without
-from raftbook.records.history.store import Store, open_to_read, read_extent
+from raftbook.records.history.storage.head import read_extent
+from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.store import Store
 from raftbook.vocabulary.types import MAX_INTEGER
 
 UNKNOWN: Final = "unknown.sqlite"
@@ -122,7 +124,7 @@ def delete_restored(folder: Path, store: Store) -> list[Path]:
     kept = []
     for path in sorted(folder.glob("damaged-*")):
         named = _NAME.fullmatch(path.name)
-        if named and _is_restored(Span(int(named[2]), int(named[3])), store) and store.checkpoint():
+        if named and _is_restored(Span(int(named[2]), int(named[3])), store) and store.file.checkpoint():
             delete(path)
         elif named or path.name.endswith(UNKNOWN):
             kept.append(path)

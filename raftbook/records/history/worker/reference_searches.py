@@ -22,7 +22,8 @@ from raftbook.records.history.references.coverage import Coverage, Waiver
 from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.records.history.references.note import decode_note
 from raftbook.records.history.references.transfer import Draft, check_origin, page_of
-from raftbook.records.history.store import Store, open_to_read
+from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.store import Store
 from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import Answered, FromHistory, Notice, Settings, Unsettled, encode
@@ -66,7 +67,7 @@ class ReferenceSearches:
 
     def attach(self, store: Store) -> None:
         """Call it whenever the history is open and matches the log."""
-        self._store, store.before_removal = store, self.secure
+        self._store, store.retention.before_removal = store, self.secure
         with self._reporting():
             self._index_of(store)
         self._tell_if_unsettled()

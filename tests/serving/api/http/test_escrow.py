@@ -188,7 +188,7 @@ async def test_a_payment_is_known_after_it_has_left_the_table_and_the_history(se
     await post(http, LISTS, list_of("paid", CAPTURE))
     await leave_the_table(service, http)
     await get(http, "/v1/payment", account="alice", reference="never")  # The index reads the history.
-    while service.history.store.remove_before(service.log_time_now + 1):
+    while service.history.store.retention.remove_before(service.log_time_now + 1):
         pass
     found = [await get(http, "/v1/payment", account="alice", reference=name) for name in ("first", "deal", "open")]
     assert [(one["status"], one["transfers"], "complete_from" in one) for one in found] == [

@@ -82,7 +82,7 @@ async def test_value_and_profit_are_correct_or_are_reported_as_unknown():
 
     store = venue.service.history.store
     before = await after({"op": "cancel_all", "account": "nobody"})
-    while store.remove_before(venue.service.log_time_now + 1):
+    while store.retention.remove_before(venue.service.log_time_now + 1):
         pass
     assert await after({"op": "cancel_all", "account": "nobody"}) == before
 
@@ -190,7 +190,7 @@ async def test_the_ranking_can_exclude_unsettled_results_market_makers_and_older
         {"op": "correct_payment", "explanation": "Sorry.", **paid},
         query=f"?since={start}",
     ) == {"ann": "9.00"}
-    while venue.service.history.store.remove_before(venue.service.log_time_now + 1):
+    while venue.service.history.store.retention.remove_before(venue.service.log_time_now + 1):
         pass
     async with venue.unchecked_client(READER) as client:
         assert "does not reach back" in (await client.get(f"/v1/ranking?since={start}")).json()["warnings"][0]
