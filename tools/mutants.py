@@ -98,8 +98,9 @@ ORDERS: Final = Part(
 )
 HISTORY: Final = Part(
     {
-        **whole("records.history", "extent joints proofs recovered retained_totals salvage"),
-        **whole("records.history.worker", "adopted confirmation gap_fill joint_scan limits quarantine"),
+        **whole("records.history", "extent boundaries proofs recovered retained_totals salvage"),
+        **whole("records.history.worker", "adopted checkpoints confirmation entries gap_fill gaps history_file"),
+        **whole("records.history.worker", "limits maintenance quarantine repair reports unconfirmed_tail"),
         "records.history.worker.process": "_* run_slice !_ask_for_terms",
         "records.history.store": (
             "add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* *remains "

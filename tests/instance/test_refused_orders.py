@@ -13,7 +13,7 @@ async def test_an_instance_forwards_cancels_while_the_venue_refuses_orders(venue
     client = (await venue.instance()).client
     venue.enter(*(f"alice buy 1 ACME @ 100 id=a{number}" for number in range(3)))
     for node in venue.nodes.values():
-        node._member.space.history_trouble = "its history is locked"
+        node._member.space.history_fault = "its history is locked"
     new = {"op": "new", **order("b1")}
     cancels = [{"op": "cancel", "account": "alice", "client_order_id": f"a{number}"} for number in range(3)]
 

@@ -34,7 +34,7 @@ class FreeSpace:
         """The latest measurement of this member's disk."""
         self.has_space = True
         """Whether this member's disk has space. True until the first measurement."""
-        self.history_trouble = ""
+        self.history_fault = ""
         """The reason why the history cannot store the oldest log entries, or "" if it can.
 
         The log must drop these entries to make room. So while this is set, new orders are refused.
@@ -56,7 +56,7 @@ class FreeSpace:
     @property
     def order_refusal(self) -> str:
         """The message with which this node refuses new orders, or "". On a full disk, `check` refuses all commands."""
-        cause = self.history_trouble
+        cause = self.history_fault
         if not cause and self._is_low and self.keeps_only_copy:
             cause = "its disk is nearly full"
         if not cause or not self.has_space:

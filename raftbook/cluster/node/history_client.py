@@ -28,7 +28,6 @@ from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.lookups import FindReferences, Items, Query
 from raftbook.records.history.money.terms import look_up_terms
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.worker.confirmation import witnesses_in
 from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
@@ -36,6 +35,7 @@ from raftbook.records.history.worker.messages import (
     Confirmed,
     Crashed,
     Evidence,
+    Fault,
     Filled,
     Footprint,
     Forget,
@@ -52,13 +52,13 @@ from raftbook.records.history.worker.messages import (
     Sync,
     Synced,
     Told,
-    Trouble,
     Unsettled,
     Witness,
     decode_from_history,
     decode_symbols,
     frame,
 )
+from raftbook.records.history.worker.unconfirmed_tail import witnesses_in
 from raftbook.security.logs import cause_of, traceback_of
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.event_bytes import encode_plain
@@ -156,7 +156,7 @@ class HistoryClient:
         self._snapshot_waits: tuple[int, float] | None = None
         """The index of a snapshot that waits until the history is synced, and the time at which the wait began."""
         self._has_asked_to_sync = False
-        self._trouble = ""
+        self._reported_fault = ""
         """The reason why the running history process cannot write, or ""."""
         self._ends = 0
         """The number of times the process has exited since it last stored something."""
@@ -198,9 +198,9 @@ class HistoryClient:
     @property
     def fault(self) -> str | None:
         """The reason why the history does not work, or None."""
-        if not self._trouble and self._ends >= _ENDS_OF_A_FAULT:
+        if not self._reported_fault and self._ends >= _ENDS_OF_A_FAULT:
             return f"its process has ended {self._ends} times in a row: {self._last_cause}"
-        return self._trouble or None
+        return self._reported_fault or None
 
     # Callbacks from the replica (see ReplicaObserver).
 
@@ -252,7 +252,7 @@ class HistoryClient:
         if self._waiting_bytes > _MOST_WAITING_BYTES and self._process is not None:
             while self._waiting_bytes > _MOST_WAITING_BYTES // 2:
                 self._waiting_bytes -= _counted_bytes(self._waiting.popleft()[1])
-            self._cause = self._trouble or "it fell too far behind the log; check the disk and the processors"
+            self._cause = self._reported_fault or "it fell too far behind the log; check the disk and the processors"
             self._process.kill()
 
     def _tell_time(self) -> None:
@@ -356,7 +356,7 @@ class HistoryClient:
                 failure, self._cause = traceback_of(error), cause_of(error)
             if self._is_stopping:
                 return
-            self._trouble = ""
+            self._reported_fault = ""
             self._ends += 1
             self._is_first_process = False
             self._last_cause = self._cause or f"the process {how_it_ended(self._exit_code)}"
@@ -465,7 +465,7 @@ class HistoryClient:
         else:
             self._hear_of_health(message)
 
-    def _hear_of_health(self, message: Notice | Progress | Crashed | JobResult | Trouble) -> None:
+    def _hear_of_health(self, message: Notice | Progress | Crashed | JobResult | Fault) -> None:
         if isinstance(message, Notice):
             (_log.warning if message.is_warning else _log.info)(message.event, **message.details)
         elif isinstance(message, Progress):
@@ -480,7 +480,7 @@ class HistoryClient:
             else:
                 self._jobs.succeeded(job)
         else:
-            self._trouble = message.reason
+            self._reported_fault = message.reason
             if message.reason:
                 _log.warning("the history cannot be written; the log keeps what it lacks", reason=message.reason)
             else:

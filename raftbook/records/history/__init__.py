@@ -10,7 +10,7 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     items.py            the records stored for a log entry
     selection.py        finds these items among events
     extent.py           which log indexes a history covers
-    joints.py           finds missing trades by their ids
+    boundaries.py       finds missing trades by their ids
     candle_rows.py      a candle as a row of the database
     busts.py            finds the busted trades
     checksums.py        checks the rows of the database

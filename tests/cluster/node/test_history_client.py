@@ -282,11 +282,11 @@ async def test_a_single_node_by_default_postpones_log_compaction_while_history_w
             await until(lambda: service.history.fault)
             broken.setattr("raftbook.cluster.node.history_client._SNAPSHOT_WAITS_S", -1)
             space = service._member.space
-            await until(lambda: service.status().base_index or space.history_trouble)
+            await until(lambda: service.status().base_index or space.history_fault)
             assert bool(service.status().base_index) == prefers_trading
-            assert ("times in a row" in space.history_trouble) != prefers_trading
+            assert ("times in a row" in space.history_fault) != prefers_trading
             broken.undo()
-            await until(lambda: service.status().base_index and not space.history_trouble)
+            await until(lambda: service.status().base_index and not space.history_fault)
             assert len((await fills(service)).answers) == 80
 
 
@@ -295,11 +295,11 @@ async def test_compaction_of_a_full_log_does_not_wait_for_a_sqlite_checkpoint(tm
         history = SimpleNamespace(has_synced=lambda _: False, is_overdue=True, write_ahead_index=7, fault=None)
         with monkeypatch.context() as blocked:
             blocked.setattr(service, "history", history)
-            assert (service._review_history(7), service._member.space.history_trouble) == (False, "")
+            assert (service._review_history(7), service._member.space.history_fault) == (False, "")
             blocked.setattr("raftbook.cluster.node.snapshots.MOST_SKIPPED", 0)
-            assert (service._review_history(7), service._member.space.history_trouble) == (True, "")
+            assert (service._review_history(7), service._member.space.history_fault) == (True, "")
             assert not service._review_history(8)
-            assert "keeps reading" in service._member.space.history_trouble
+            assert "keeps reading" in service._member.space.history_fault
 
 
 async def test_a_deleted_history_file_is_fully_rebuilt_even_if_the_log_replay_starts_late(tmp_path):

@@ -24,6 +24,7 @@ from raftbook.records.history.worker.messages import (
     Confirmed,
     Crashed,
     Evidence,
+    Fault,
     Filled,
     Found,
     Frames,
@@ -37,7 +38,6 @@ from raftbook.records.history.worker.messages import (
     Sync,
     Synced,
     Told,
-    Trouble,
     decode_from_node,
     encode,
     frame,
@@ -189,7 +189,7 @@ async def test_the_history_process_is_restarted_when_its_backlog_exceeds_the_lim
             keeper.trade()
             await keeper.say(seconds=1)
             await keeper.say(Kept(index))
-        await keeper.say(Trouble(trouble))
+        await keeper.say(Fault(trouble))
         monkeypatch.setattr(
             history_client, "_MOST_WAITING_BYTES", 2 * int(messages * len(frame(keeper.sent[Told])) / 2)
         )
@@ -260,7 +260,7 @@ async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_it
         await keeper.say()
         await keeper.restart()
         await keeper.say(*[Answered(2, msgspec.Raw(encode([7])))] * 2, seconds=2)
-        await keeper.say(Trouble("locked"), Kept(4), seconds=2)
+        await keeper.say(Fault("locked"), Kept(4), seconds=2)
         await keeper.restart()
     assert await calls[1] == (7,)
     for call, reason in ((calls[0], "it is still catching up"), (calls[2], "locked")):
@@ -291,14 +291,14 @@ async def test_history_failures_and_recoveries_are_reported_with_their_cause(sto
     async with Keeper(story) as keeper:
         await keeper.say(Notice("look", {"a": 1}), Notice("fine", {}, is_warning=False))
         for cause in ("full", "", "full"):
-            await keeper.say(Trouble(cause), JobResult("HISTORY_COPY", cause), Kept(3))
+            await keeper.say(Fault(cause), JobResult("HISTORY_COPY", cause), Kept(3))
         await keeper.say(Crashed("no memory"))
         await keeper.restart()
         await keeper.restart()
         for error in (ConnectionResetError(), ValueError("odd")):
             keeper.reader.set_exception(error)
             await keeper.say(seconds=1.01)
-        for message in (Trouble("full"), Trouble(""), Kept(3)):
+        for message in (Fault("full"), Fault(""), Kept(3)):
             await keeper.say(message)
         await keeper.restart()
 
@@ -329,7 +329,7 @@ async def test_a_node_stops_in_time_even_if_its_history_process_hangs(story, pro
 async def test_log_compaction_waits_until_the_entries_are_in_the_history_of_some_node(story, monkeypatch):
     def review(case):
         story.note(
-            f"{case}: compacts {node._review_history(7)}, refuses orders for {node._member.space.history_trouble!r}"
+            f"{case}: compacts {node._review_history(7)}, refuses orders for {node._member.space.history_fault!r}"
         )
 
     node, at_peer = MemoryNode(), {7: None}

@@ -8,7 +8,7 @@ import pytest
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Filled, Found, Trouble
+from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Fault, Filled, Found
 from tests.records.history.played import Played
 from tests.records.history.process_ends import told_of
 from tests.records.history.test_keeping import TRADES, Node
@@ -42,7 +42,7 @@ def test_entries_spooled_to_a_full_disk_do_not_block_pruning(tmp_path):
             node.say(told_of(played, 0, played.index))
             fill(tmp_path)
             node.say(Confirmed(node.last(Found)), seconds=5)
-            assert (node.last(Trouble).reason, node.extent.index, node.extent.gaps) == ("", played.index, ())
+            assert (node.last(Fault).reason, node.extent.index, node.extent.gaps) == ("", played.index, ())
             assert (tmp_path / HISTORY_NAME).stat().st_size <= limit
 
 
@@ -51,6 +51,6 @@ def test_a_query_during_log_replay_is_answered_even_on_a_full_disk(tmp_path):
     played = stored(tmp_path, 2_999)
     with Node(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=5)
-        assert node.last(Trouble).reason == "", "a history in trouble reads no messages"
+        assert node.last(Fault).reason == "", "a history in trouble reads no messages"
         node.say(told_of(played, 100, played.index), Confirmed(node.last(Found)))
         assert (node.last(Answered).number, node.trade_count) == (1, len(played.trades))

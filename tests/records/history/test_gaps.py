@@ -7,12 +7,12 @@ import pytest
 
 from raftbook.errors import SequenceGapError
 from raftbook.records.history.blocks import decompress, joins_head
+from raftbook.records.history.boundaries import BlockBoundaries
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.joints import Joints
 from raftbook.records.history.lookups import FindItems
 from raftbook.records.history.storage.head import read_extent
 from raftbook.records.history.storage.sqlite_file import open_to_read
-from raftbook.records.history.worker import joint_scan
+from raftbook.records.history.worker import maintenance
 from raftbook.records.history.worker.gap_fill import GapFill
 from raftbook.records.history.worker.messages import Missing
 from tests.records.history.counted import (
@@ -80,10 +80,10 @@ def test_the_tracked_ranges_and_gaps_match_a_naive_list_of_entries():
     ],
 )
 def test_a_jump_in_trade_ids_reveals_a_gap_unless_a_known_gap_explains_it(ids, last_id, entries, hidden):
-    joints = Joints()
-    joints.add([trade(index, trade_id) for index, trade_id in ids.items()])
-    joints.end(last_id, 6)
-    assert joints.hidden_gaps(extent_of(entries)) == hidden
+    boundaries = BlockBoundaries()
+    boundaries.add([trade(index, trade_id) for index, trade_id in ids.items()])
+    boundaries.end(last_id, 6)
+    assert boundaries.hidden_gaps(extent_of(entries)) == hidden
 
 
 @pytest.mark.parametrize("ids", [[6], [8], [7, 9], [7, 7]])
@@ -177,7 +177,7 @@ def test_a_scan_finds_a_missing_trade_despite_concurrent_pruning(tmp_path, remov
     items = [trade(1 + (number - 1) // 20, number) for number in range(1, 121) if number != 110]
     with closing(filled(tmp_path / "a", 0)) as store:
         store.add_page(6, items, may_have_gaps=True)
-        assert (scan := joint_scan.JointScan()).step(store) is None
+        assert (scan := maintenance.BoundaryScan()).step(store) is None
         for _ in range(removals):
             store.retention.remove_oldest()
         assert next(filter(None, (scan.step(store) for _ in items))) == [(5, 6)]

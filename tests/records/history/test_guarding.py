@@ -176,7 +176,7 @@ class Node:
 
     @property
     def store(self):
-        return self._process._store
+        return self._process._file.store
 
     def is_copying(self):
         return self.path.with_name("copy.sqlite").exists()
@@ -658,11 +658,11 @@ def test_a_second_history_repair_reports_progress_like_the_first(node):
         change(node.path, BAD_HEAD)
         (node.say if node.heard else node.start)(told(30, 30), seconds=5)
         node.say(ASK)
-        node._process._close()
+        node._process._file.close()
 
 
 def test_a_repair_retries_a_failing_disk_a_limited_number_of_times(node, monkeypatch):
-    monkeypatch.setattr("raftbook.records.history.worker.process._BAD_SECTOR_ATTEMPTS", 5)
+    monkeypatch.setattr("raftbook.records.history.worker.repair._BAD_SECTOR_ATTEMPTS", 5)
     node.has(30, BAD_HEAD)
     with node.failing("open", OSError(errno.EIO, "Input/output error"), Path):
         node.start(ASK, seconds=9)

@@ -103,11 +103,11 @@ class Node:
 
     @property
     def extent(self):
-        return self.process._store.extent
+        return self.process._file.store.extent
 
     @property
     def trade_count(self):
-        return len(answered(self.process._store, TRADES).answers)
+        return len(answered(self.process._file.store, TRADES).answers)
 
 
 def trades_up_to(played, index):
@@ -332,7 +332,7 @@ def test_importing_a_backup_fills_a_gap_and_keeps_the_newer_trades(tmp_path, pla
         shutil.copy(backup, tmp_path / ADOPTED_NAME)
         node.say(seconds=5)
         assert (node.extent, node.trade_count) == (Extent(END), len(played.trades))
-        assert max(proof.log_index for proof in node.process._store.read_proofs()) == END
+        assert max(proof.log_index for proof in node.process._file.store.read_proofs()) == END
 
 
 @pytest.mark.parametrize("is_proven", [True, False])

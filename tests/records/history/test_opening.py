@@ -16,10 +16,10 @@ from raftbook.records.history.worker.messages import (
     Answered,
     Ask,
     Confirmed,
+    Fault,
     Found,
     Frames,
     Settings,
-    Trouble,
     decode_from_history,
     frame,
 )
@@ -105,7 +105,7 @@ def test_an_error_in_opening_is_no_damage(folder, monkeypatch, obstacle):
         process.receive(frame(told(30, 30)) + frame(Ask(1, TRADES)))
         with OBSTACLES[obstacle](path):
             kinds = work()
-        assert Trouble in kinds
+        assert Fault in kinds
         process.receive(frame(Ask(2, TRADES)))
         assert Answered in work()
     assert not [one for one in heard if re.search("damaged|a read has failed", repr(one))]

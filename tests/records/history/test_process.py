@@ -32,6 +32,7 @@ from raftbook.records.history.worker.messages import (
     Ask,
     Confirmed,
     Evidence,
+    Fault,
     Forget,
     Found,
     Missing,
@@ -39,7 +40,6 @@ from raftbook.records.history.worker.messages import (
     Supply,
     Sync,
     Synced,
-    Trouble,
     Witness,
 )
 from raftbook.vocabulary.event_bytes import encode_event
@@ -67,8 +67,15 @@ def small_and_quick(monkeypatch):
     monkeypatch.setattr(retention, "BLOCKS_REMOVED_AT_ONCE", 4)
     monkeypatch.setattr(sqlite_file, "_PAGE_BYTES", 2_048)
     monkeypatch.setattr("raftbook.records.history.sections.BLOCKS_PER_SECTION", 16)
-    for name in ("_WAIT_S", "_FETCH_RETRY_S", "_AWAIT_LOG_S", "_COPY_RETRY_S", "_INDEX_RETRY_S"):
-        monkeypatch.setattr(f"raftbook.records.history.worker.process.{name}", 0.01)
+    for name in (
+        "process._WAIT_S",
+        "reports._PROGRESS_S",
+        "gaps._FETCH_RETRY_S",
+        "gaps._COPY_RETRY_S",
+        "confirmation._AWAIT_LOG_S",
+        "maintenance._INDEX_RETRY_S",
+    ):
+        monkeypatch.setattr(f"raftbook.records.history.worker.{name}", 0.01)
 
 
 @pytest.fixture(scope="module")
@@ -223,11 +230,11 @@ def test_a_failed_conversion_does_not_block_queries(tmp_path, played, peer, monk
 
     write_earlier_file(tmp_path / HISTORY_NAME, played.items(), played.index, items_per_block=30)
     monkeypatch.setattr("raftbook.records.history.sections.add_section", fail)
-    monkeypatch.setattr("raftbook.records.history.worker.process._INDEX_RETRY_S", 3_600)
+    monkeypatch.setattr("raftbook.records.history.worker.maintenance._INDEX_RETRY_S", 3_600)
     with history(tmp_path) as node:
         node.say(Confirmed(node.hear(Found)))
-        assert "disk is full" in node.hear(Trouble).reason
-        assert node.hear(Trouble).reason == ""
+        assert "disk is full" in node.hear(Fault).reason
+        assert node.hear(Fault).reason == ""
         assert_same(node, peer, is_converted=False)
 
 

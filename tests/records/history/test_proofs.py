@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.worker.confirmation import Doubt, witnesses_in
 from raftbook.records.history.worker.messages import Evidence, Found, Missing, Witness
+from raftbook.records.history.worker.unconfirmed_tail import UnconfirmedTail, witnesses_in
 from tests.records.history.counted import ORIGIN, filled, time_of, told, trade, trades
 
 pytestmark = [pytest.mark.wide, pytest.mark.usefixtures("tiny_blocks")]
@@ -70,11 +70,11 @@ def test_scheduled_events_are_not_used_to_verify_a_history_file(may_have_steps, 
     ],
 )
 def test_a_history_file_is_trusted_up_to_the_newest_index_at_which_it_matches_the_log(store, fields, index):
-    doubt = Doubt(FOUND)
-    assert doubt.verdict(store, is_awaited=True) is None
+    tail = UnconfirmedTail(FOUND)
+    assert tail.verdict(store, is_awaited=True) is None
     for one in (evidence(**fields), evidence()):
-        doubt.weigh(store, one)
-        assert doubt.verdict(store, is_awaited=False) == index
+        tail.weigh(store, one)
+        assert tail.verdict(store, is_awaited=False) == index
 
 
 @pytest.mark.parametrize(
@@ -93,29 +93,29 @@ def test_a_history_file_is_trusted_up_to_the_newest_index_at_which_it_matches_th
 def test_verification_of_a_history_file_ahead_of_the_log_waits_for_log_replay(
     store, begins_at, entries, verdict, if_awaited
 ):
-    (doubt := Doubt(FOUND)).weigh(store, evidence(begins_at, is_final=False))
+    (tail := UnconfirmedTail(FOUND)).weigh(store, evidence(begins_at, is_final=False))
     for one in entries:
-        doubt.told(store, one)
-    assert [doubt.verdict(store, is_awaited=one) for one in (False, True)] == [verdict, if_awaited]
+        tail.told(store, one)
+    assert [tail.verdict(store, is_awaited=one) for one in (False, True)] == [verdict, if_awaited]
 
 
 def test_a_match_with_the_first_log_entry_confirms_a_history_file_up_to_that_entry():
     with closing(filled(":memory:", 5)) as store:
-        (doubt := Doubt(FOUND)).weigh(store, evidence(is_final=False))
-        doubt.told(store, told(0, 1))
-        assert [doubt.verdict(store, is_awaited=one) for one in (False, True)] == [None, 1]
+        (tail := UnconfirmedTail(FOUND)).weigh(store, evidence(is_final=False))
+        tail.told(store, told(0, 1))
+        assert [tail.verdict(store, is_awaited=one) for one in (False, True)] == [None, 1]
 
 
 @pytest.mark.parametrize(
     ("items", "may_have_steps", "index"), [([STEP], False, 26), ([STEP], True, 0), ([trade(26), STEP], False, 0)]
 )
 def test_a_history_file_is_verified_against_a_peer_if_the_local_log_is_compacted(store, items, may_have_steps, index):
-    (doubt := Doubt(FOUND)).weigh(store, evidence(26, may_have_steps=may_have_steps))
-    assert doubt.verdict(store, is_awaited=False) == Missing(25, 26, 0)
-    doubt.supplied(store, items)
-    assert doubt.verdict(store, is_awaited=False) == index
+    (tail := UnconfirmedTail(FOUND)).weigh(store, evidence(26, may_have_steps=may_have_steps))
+    assert tail.verdict(store, is_awaited=False) == Missing(25, 26, 0)
+    tail.supplied(store, items)
+    assert tail.verdict(store, is_awaited=False) == index
 
 
 def test_no_peer_is_asked_to_verify_a_history_item_that_the_local_log_confirms(store):
-    (doubt := Doubt(FOUND)).weigh(store, evidence(40, witnesses=[Witness(time_of(26) - 1, STEP)]))
-    assert doubt.verdict(store, is_awaited=False) == 26
+    (tail := UnconfirmedTail(FOUND)).weigh(store, evidence(40, witnesses=[Witness(time_of(26) - 1, STEP)]))
+    assert tail.verdict(store, is_awaited=False) == 26

@@ -157,7 +157,11 @@ def with_abandoned_past(store):
 
 
 @pytest.mark.parametrize("step", [pytest.param(13, marks=pytest.mark.system), pytest.param(1, marks=pytest.mark.long)])
-@pytest.mark.parametrize("change", [with_gap, with_abandoned_past, Store.retention.remove_oldest])
+def with_removal(store):
+    store.retention.remove_oldest()
+
+
+@pytest.mark.parametrize("change", [with_gap, with_abandoned_past, with_removal])
 def test_a_zeroed_page_never_makes_incorrect_data_count_as_complete(tmp_path, played, change, step, monkeypatch):
     require_sqlite()
     monkeypatch.setattr("raftbook.records.history.storage.retention.BLOCKS_REMOVED_AT_ONCE", 8)

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from raftbook.records.history.lookups import Find, FindCandles
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.confirmation import Doubt
 from raftbook.records.history.worker.messages import Evidence, Found
+from raftbook.records.history.worker.unconfirmed_tail import UnconfirmedTail
 from raftbook.vocabulary.event_bytes import decode_trade
 from tests.engine.script_commands import parse_command
 from tests.records.history.played import Played
@@ -58,9 +58,9 @@ def test_a_matching_scheduled_event_does_not_prove_that_a_history_file_belongs_t
         with closing(Store(":memory:", is_durable=False)) as store:
             store.add(written.index, written.items())
             store.mark(1, b"backup")
-            doubt = Doubt(Found(written.index, b"", written.time))
-            doubt.told(store, replace(told_of(log, 1, 2), has_changes=True))
-            doubt.weigh(store, Evidence(doubt.found, [(1, b"backup")], [], is_final=True, may_have_steps=True))
-            return doubt.verdict(store, is_awaited=True)
+            tail = UnconfirmedTail(Found(written.index, b"", written.time))
+            tail.told(store, replace(told_of(log, 1, 2), has_changes=True))
+            tail.weigh(store, Evidence(tail.found, [(1, b"backup")], [], is_final=True, may_have_steps=True))
+            return tail.verdict(store, is_awaited=True)
 
     assert (kept_up_to(written), kept_up_to(played_with("2"))) == (2, 1)

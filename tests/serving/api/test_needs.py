@@ -96,7 +96,7 @@ async def test_with_prefer_trading_a_node_low_on_disk_warns_that_it_will_delete_
 
 
 async def test_a_peer_that_refuses_new_orders_is_listed_as_a_problem_with_its_cause(service, http):
-    service.cluster_nodes["n2"]._member.space.history_trouble = "its history is locked"
+    service.cluster_nodes["n2"]._member.space.history_fault = "its history is locked"
     assert await needs(http) == [("orders_refused", "n2")]
     assert "its history is locked" in (await http.get("/v1/needs")).text
 

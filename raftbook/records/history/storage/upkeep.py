@@ -75,7 +75,7 @@ class Upkeep:
 
     @property
     def is_scanned(self) -> bool:
-        """Whether the whole file was scanned for missing trade ids (joints.py)."""
+        """Whether the whole file was scanned for missing trade ids (boundaries.py)."""
         return self._file.pragma("application_id") in (_SCANNED, _RECOUNTED)
 
     def note_scan(self) -> None:

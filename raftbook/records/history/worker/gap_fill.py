@@ -8,9 +8,9 @@ from contextlib import closing
 from functools import reduce
 
 from raftbook.errors import SequenceGapError
+from raftbook.records.history.boundaries import BlockBoundaries
 from raftbook.records.history.extent import Extent, Span, without
 from raftbook.records.history.items import log_index_of
-from raftbook.records.history.joints import Joints
 from raftbook.records.history.retained_totals import RetainedTotals
 from raftbook.records.history.search.copies import page_of_items
 from raftbook.records.history.search.scan import result_of
@@ -30,7 +30,7 @@ class GapFill:
         copy.inherit(remains or source.read_retained_totals())
         self.inherited = Span(0, copy.index)
         self._first_gaps = without(source.extent.gaps, self.inherited)
-        self._joints = Joints()
+        self._boundaries = BlockBoundaries()
         self.hidden_gaps: list[Span] = []
         """The log ranges in which the finished copy skips trade ids, as when a peer or a backup lacked trades."""
 
@@ -51,7 +51,7 @@ class GapFill:
         try:
             if page is not None and self._has_own_entries(*page):
                 self.copy.add_page(*page)
-                self._joints.add(page[1])
+                self._boundaries.add(page[1])
                 return
         except SequenceGapError:
             pass
@@ -76,12 +76,12 @@ class GapFill:
         with closing(source.connect()) as reader:
             through, items = result_of(page_of_items(reader, copy.index, up_to, len(copy.begun)))
         copy.add_page(through, items, may_have_gaps=True)
-        self._joints.add(items)
+        self._boundaries.add(items)
         if copy.index < source.index or self.missing is not None:
             return False
         gaps = without(without(source.extent.gaps, self.gap), self.inherited)
         extent = Extent(source.index, source.extent.removed_up_to, gaps).removed(copy.extent.removed_up_to)
-        self.hidden_gaps = self._joints.hidden_gaps(extent)
+        self.hidden_gaps = self._boundaries.hidden_gaps(extent)
         # Include the gaps that the source had when copying began. Retention may have dropped them from the source
         # since, but they still make the copy's totals incomplete.
         copied_gaps = (*gaps, *without(self._first_gaps, self.gap))

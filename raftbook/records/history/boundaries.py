@@ -12,7 +12,7 @@ from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import of_kind
 
 
-class Joints:
+class BlockBoundaries:
     """Reads items in log order, and records where trade ids are not consecutive."""
 
     def __init__(self, last_trade_id: int = 0) -> None:
