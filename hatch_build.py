@@ -30,8 +30,8 @@ MARK: Final = "# Compiled with mypyc.\n"
 """The first line of each file to compile. They become one library, in which calls are those of C."""
 
 HOT: Final = (
-    *("account", "event_bytes", "event_writer", "exchange", "order", "order_commands"),
-    *("price_level", "recorder", "request", "terms"),
+    *("account", "event_bytes", "event_writer", "exchange", "executor", "order", "order_commands"),
+    *("price_level", "recorder", "request", "state_reads", "terms"),
 )
 """The modules in which the state machine spends most of its time. Only they are compiled with -O2."""
 

@@ -49,7 +49,7 @@ ENGINE_IMPORTS = {
 
 EXCEPTIONS = {
     # For users of the library. `Exchange.execute`, which nodes call, never warns.
-    ("raftbook.engine.exchange", "warnings.warn"),
+    ("raftbook.engine.executor", "warnings.warn"),
     # It recognizes the values of numpy and pandas without importing these.
     ("raftbook.client.values.plain_values", "sys.modules.get"),
     # It logs only unexpected exceptions, and the sandbox's pure answers pass none.

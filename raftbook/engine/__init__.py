@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """The matching engine: a pure function from an ordered log of commands to events. SEMANTICS.md says what it does.
 
-    an entry of the log ──▶ Exchange (exchange.py) ──▶ executions, whose events are bytes until somebody reads them
+    an entry of the log ──▶ Exchange (executor.py) ──▶ executions, whose events are bytes until somebody reads them
 
 No clock, randomness, floats, I/O, logging, threads, or iteration over sets: the same log always gives
 the same state and the same events, on any machine and in any year. Time is the timestamp in the log.
@@ -9,7 +9,9 @@ the same state and the same events, on any machine and in any year. Time is the 
 Each file imports only files that are listed below it, except for two types that book/order.py names:
 
     disposal.py                       frees an exchange that is no longer used, in small steps
-    exchange.py                       executes an entry: steps, expiries, commands, payouts and indications
+    exchange.py                       `Exchange`, and its plain calls, such as `limit`
+    executor.py                       executes an entry: steps, expiries, commands, payouts and indications
+    state_reads.py                    the reads of orders, books, balances and the like
     plain_calls.py                    checks the arguments of `limit` and the like, and makes them the current command
     timers.py                         all that happens at a log time, without a command
 

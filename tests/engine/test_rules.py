@@ -4,7 +4,7 @@ from typing import get_args
 
 import pytest
 
-import raftbook.engine.exchange
+import raftbook.engine.executor
 from raftbook.engine import (
     AccountStatus,
     AddAsset,
@@ -253,9 +253,9 @@ def test_the_auction_price_is_not_recalculated_for_an_unchanged_book(monkeypatch
     exchange = exchange_now()
     answer(exchange, ACME._replace(symbol="CALL"), SetStatus("CALL", TradingStatus.AUCTION))
     calculated = []
-    indication = raftbook.engine.exchange.indication
+    indication = raftbook.engine.executor.indication
     monkeypatch.setattr(
-        raftbook.engine.exchange,
+        raftbook.engine.executor,
         "indication",
         lambda book, level: calculated.append(book.symbol) or indication(book, level),
     )
