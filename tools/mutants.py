@@ -114,7 +114,7 @@ HISTORY: Final = Part(
         "records.history.search.copies": "find_items items_among _packed_totals",
         "cluster.node.history_client": "* !_start_process !_serve !_tell_terms",
         "cluster.node.history_supply": "*",
-        "cluster.node.service": "_review_history _may_compact",
+        "cluster.node.history_guard": "*",
     },
     ("tests/records/history/test_*.py", "tests/cluster/node/test_history_*.py"),
 )

@@ -237,16 +237,16 @@ class NodeSnapshots:
         if self._is_leaving:
             return
         try:
-            info = self.writer.poll(lambda index: self.member.may_adopt(index) and self.is_in_history(index))
+            info = self.writer.poll(lambda index: self.member.snapshots.may_adopt(index) and self.is_in_history(index))
             if info is not None:
-                self.log_writer.compact(self.member.snapshot_written(info.index))
+                self.log_writer.compact(self.member.snapshots.written(info.index))
                 self._remove_superseded()
                 self._written = info
                 self.jobs.succeeded(Job.SNAPSHOT)
-            due = self.member.snapshot_due()
+            due = self.member.snapshots.due()
             if due is not None and not self.writer.is_busy and self.writer.clock() >= self._not_before:
                 self.stalls.take_recent_s()
-                self.writer.start(*due, self.member.encode_state)
+                self.writer.start(*due, self.member.snapshots.encode_state)
         except StorageError as error:
             _log.error("snapshot failed; the node will try again soon", error=str(error), retry_s=RETRY_S)
             self.jobs.failed(Job.SNAPSHOT, str(error))
@@ -272,8 +272,10 @@ class NodeSnapshots:
         self, point: tuple[int, int], encode_recent: Callable[[], bytes], why_not: Callable[[], str | None]
     ) -> str | None:
         member = self.member
-        self.writer.start(*point, member.encode_state, encode_recent)
-        while (info := self.writer.poll(lambda index: member.was_agreed(index) and self.is_in_history(index))) is None:
+        self.writer.start(*point, member.snapshots.encode_state, encode_recent)
+        while (
+            info := self.writer.poll(lambda index: member.snapshots.was_agreed(index) and self.is_in_history(index))
+        ) is None:
             if (reason := why_not()) is not None:
                 return reason
             if not self.writer.is_busy:
@@ -301,7 +303,7 @@ class NodeSnapshots:
             )
 
     def give_up_if_space_is_needed(self) -> None:
-        if not self.member.has_space_for_snapshots and self.writer.abandon():
+        if not self.member.snapshots.has_space and self.writer.abandon():
             _log.warning("stopped writing a snapshot, because the log needs the disk space")
 
     def install_if_due(self) -> None:

@@ -250,7 +250,7 @@ _remedy("damage is no torn tail", PYSYNCOBJ, SegmentReader, "contradiction")(lam
 def _compact_first(review: Any, snapshots: NodeSnapshots) -> None:
     """Bug: compacts the log before the snapshot is on disk."""
     if (child := snapshots.writer._child) is not None:
-        snapshots.log_writer.compact(snapshots.member.snapshot_written(child.index))
+        snapshots.log_writer.compact(snapshots.member.snapshots.written(child.index))
     review(snapshots)
 
 

@@ -106,7 +106,7 @@ def test_a_leader_that_has_lost_its_majority_places_no_order_late(shape, loss):
         for node in kept:
             assert (node.leads, node.service.ready, node.service.cluster.reaches_majority) == (False, False, False)
             assert (node.service.stale_since is not None, node.status.last_index) == (True, index)
-            assert not node.member.may_adopt(node.state.index), "no majority confirms its state"
+            assert not node.member.snapshots.may_adopt(node.state.index), "no majority confirms its state"
         for node in lost:
             LOSSES[loss].end(cluster, node, kept)
         assert_only_new_orders_are_placed(cluster, kept[-1])

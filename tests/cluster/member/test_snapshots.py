@@ -24,7 +24,7 @@ def test_a_snapshot_that_came_from_the_leader_is_not_written_again():
         lagging.start()
         cluster.wait(lambda: lagging.status.base_index > 2 * SNAPSHOT_ENTRIES)
         assert lagging.status.applied_index - lagging.status.base_index < SNAPSHOT_ENTRIES
-        assert lagging.member.snapshot_due() is None
+        assert lagging.member.snapshots.due() is None
 
 
 @pytest.mark.parametrize(
@@ -37,11 +37,11 @@ def test_a_snapshot_is_due_once_the_log_has_grown_by_enough_bytes(entries, repla
         node = cluster.settle()
         index = node.propose(bytes(1_000))  # It is retained, but does not count again.
         cluster.wait(lambda: node.status.base_index == index - 1)
-        size_bytes = len(node.member.encode_state())
+        size_bytes = len(node.member.snapshots.encode_state())
         assert 30 < size_bytes < 600
         # The log adds one byte to each entry.
         cluster.wait_applied(node.propose(bytes(max(replay_bytes, size_bytes) - 1)), node.node_id)
-        assert (node.member.snapshot_due(), node.status.base_index) == (None, index - 1)
+        assert (node.member.snapshots.due(), node.status.base_index) == (None, index - 1)
         node.propose(b"x")
         cluster.wait(lambda: node.status.base_index == index + 1)
 
@@ -51,7 +51,7 @@ def test_a_snapshot_is_due_once_the_log_in_memory_exceeds_its_limit():
     with SimulatedCluster(seed=1, settings=settings) as cluster:
         node = cluster.settle()
         cluster.wait_applied(node.propose(bytes(600)))
-        assert (node.member.snapshot_due(), node.status.base_index) == (None, 0)
+        assert (node.member.snapshots.due(), node.status.base_index) == (None, 0)
         index = node.propose(bytes(600))
         cluster.wait(lambda: node.status.base_index == index)
 
@@ -80,6 +80,6 @@ def test_an_earlier_state_counts_as_confirmed_only_if_a_majority_has_confirmed_a
         execute(cluster, node, limit("alice", "a", Side.BUY, 100, 1))
         node.run(node.take_snapshot)
         cluster.run_for(1.0)
-        assert node.member.was_agreed(index)
+        assert node.member.snapshots.was_agreed(index)
         node.restart()
-        assert (node.state.digest_at(index), node.member.was_agreed(index)) == (None, False)
+        assert (node.state.digest_at(index), node.member.snapshots.was_agreed(index)) == (None, False)

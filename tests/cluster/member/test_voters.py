@@ -176,7 +176,7 @@ def test_an_observer_learns_the_voters_from_the_log():
         cluster.run_for(1.0)
         assert observer.status.role == "observer"
         assert lists_of(observer) == [("n1", "n2", "n3")]
-        assert observer.member.agreed_index == observer.state.index, "the voters tell it their digests"
+        assert observer.member.snapshots.agreed_index == observer.state.index, "the voters tell it their digests"
 
 
 def test_a_node_that_is_promoted_votes_as_soon_as_it_has_caught_up():

@@ -12,14 +12,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 import uvloop
-from msgspec.structs import replace
 
 from cli.commands.operating.cluster import _with_histories
 from cli.common.diagnosis import advice
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.basics.jobs import Jobs
 from raftbook.client import RaftbookClient
-from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.cluster.config.member_settings import member_settings
 from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
@@ -277,7 +275,7 @@ async def test_a_single_node_by_default_postpones_log_compaction_while_history_w
     with monkeypatch.context() as broken:
         broken.setattr("sys.executable", "/bin/false")
         async with market(tmp_path, snapshot_entries=10, log_retain_entries=0) as service:
-            service.config = replace(service.config, history=HistoryConfig(prefer_trading=prefers_trading))
+            service._history_guard._prefers_trading = prefers_trading
             await trade(service, 1, 40)
             await until(lambda: service.history.fault)
             broken.setattr("raftbook.cluster.node.history_client._SNAPSHOT_WAITS_S", -1)

@@ -77,7 +77,7 @@ async def test_a_shutdown_snapshot_lets_a_node_restart_without_log_replay(tmp_pa
 @pytest.mark.wide
 async def test_the_log_can_still_be_replayed_after_several_shutdown_snapshots(tmp_path):
     service, _failures = await after_a_trade(tmp_path, log_retain_entries=0)
-    service.loop.snapshots.writer.start(*service._member.snapshot_point(), service._member.encode_state)
+    service.loop.snapshots.writer.start(*service._member.snapshots.point(), service._member.snapshots.encode_state)
     await until(lambda: service.status().base_index > 0)
     await service.stop()
     for life in range(2, 5):
@@ -147,7 +147,7 @@ async def test_an_abandoned_shutdown_snapshot_is_discarded_at_the_next_start(tmp
 
 async def test_a_failed_snapshot_process_leaves_no_file_and_does_not_halt_the_node(tmp_path):
     service, failures = await after_a_trade(tmp_path)
-    index, term = service._member.snapshot_point()
+    index, term = service._member.snapshots.point()
     service._folder.snapshots.write_recent(index, term, b"in the way")
     assert "failed with exit code 1" in await leave(service)
     assert (left_in(tmp_path), failures) == ([], [])

@@ -54,4 +54,6 @@ def test_every_node_logs_the_new_leader_and_the_old_leader_logs_why_it_stepped_d
         elected = [line for line in lines if line["event"] == "new leader"]
         assert {(line["leader"], line["before"]) for line in elected} == {(successor, leader.node_id)}
         assert len(elected) == 3
-        assert {node.service._leadership_log.changes for node in cluster.running} == {1 + (successor != leader.node_id)}
+        assert {node.service._periodic_jobs.leadership_log.changes for node in cluster.running} == {
+            1 + (successor != leader.node_id)
+        }

@@ -19,14 +19,14 @@ async def start_snapshot(service, state: str) -> int:
     """Brings a regular snapshot into this state. Returns the id of its process."""
     snapshots, member = service.loop.snapshots, service._member
     writer, is_in_history = snapshots.writer, snapshots.is_in_history
-    index, term = member.snapshot_point()
+    index, term = member.snapshots.point()
     if state != "is adopted":
         snapshots.is_in_history = lambda asked: asked != index and is_in_history(asked)
     if state == "has failed":
         writer.start(index, term, lambda: os._exit(1))
     else:
         hangs = state in ("is being written", "is abandoned")
-        writer.start(index, term, (lambda: time.sleep(600) or b"") if hangs else member.encode_state)
+        writer.start(index, term, (lambda: time.sleep(600) or b"") if hangs else member.snapshots.encode_state)
     process_id = writer._child.process.process_id
     if state == "waits for adoption":
         await until(lambda: writer._written)

@@ -149,7 +149,7 @@ def test_an_inconsistent_state_is_detected_before_a_snapshot_is_written():
         leader = with_resting_order(cluster)
         flip_a_bit(cluster, leader)
         with pytest.raises(StateDivergedError, match=rf"quantity = filled \+ leaves .* --id {leader.node_id}"):
-            leader.member.encode_state()
+            leader.member.snapshots.encode_state()
         leader.run(leader.take_snapshot)
         cluster.wait(lambda: not leader.is_running, timeout_s=0.5)
         assert isinstance(leader.failure, StateDivergedError)

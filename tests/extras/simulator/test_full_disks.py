@@ -148,7 +148,7 @@ def test_no_snapshot_is_written_while_the_disk_reserve_is_in_use():
         fill(cluster, node)
         cluster.wait_applied(propose(node, 40))
         assert node.disk.reserve_bytes() == 0
-        assert node.member.snapshot_due() is None
+        assert node.member.snapshots.due() is None
         cluster.run_for(2.0)
         assert node.status.base_index == 0
         assert node.is_running

@@ -8,10 +8,8 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from msgspec.structs import replace
 
 from raftbook.basics.jobs import Jobs
-from raftbook.cluster.config.cluster import HistoryConfig
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node import history_client
 from raftbook.engine import Entry, Exchange, Run
@@ -333,7 +331,7 @@ async def test_log_compaction_waits_until_the_entries_are_in_the_history_of_some
         )
 
     node, at_peer = MemoryNode(), {7: None}
-    monkeypatch.setattr("raftbook.cluster.node.service._log", story.log)
+    monkeypatch.setattr("raftbook.cluster.node.history_guard._log", story.log)
     monkeypatch.setattr(node._history_supply, "is_at_a_peer", at_peer.get)
     node.history = history = SimpleNamespace(
         has_synced=lambda _: False, is_overdue=True, write_ahead_index=7, fault=None
@@ -346,7 +344,7 @@ async def test_log_compaction_waits_until_the_entries_are_in_the_history_of_some
         review(f"a peer has them: {at_peer[7]}")
     history.fault = "locked"
     review("the history fails")
-    node.config = replace(node.config, history=HistoryConfig(prefer_trading=True))
+    node._history_guard._prefers_trading = True
     review("the operator prefers trading")
     history.is_overdue = False
     review("the wait has just begun")

@@ -402,10 +402,10 @@ class SimulatedNode(Machine):
         self.checks.node_moved(self)
 
     def take_snapshot(self) -> None:
-        point, writer = self.member.snapshot_point(), self.service.loop.snapshots.writer
-        if point is not None and self.member.has_space_for_snapshots and not (writer.is_busy or self.is_stopping):
+        point, writer = self.member.snapshots.point(), self.service.loop.snapshots.writer
+        if point is not None and self.member.snapshots.has_space and not (writer.is_busy or self.is_stopping):
             with contextlib.suppress(StorageError):
-                writer.start(*point, self.member.encode_state)
+                writer.start(*point, self.member.snapshots.encode_state)
 
     def note(self, line: str) -> None:
         self._cluster.note(f"{self.machine} {line}")

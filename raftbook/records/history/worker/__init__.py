@@ -25,5 +25,5 @@ Only the operator's limits delete past trades. The table lists all code that del
 | `Store.inherit` | the file has no items |
 | the spool, the node's unsent messages | the log keeps these entries until the history has them on the disk |
 | SQLite drops the end of a write-ahead file | the log has these entries, or `keep_write_ahead` sets the file aside |
-| the node compacts its log (`_may_compact`) | its history or a peer's has the entries, or `prefer_trading` is set |
+| the node compacts its log (`HistoryGuard`) | its history or a peer's has the entries, or `prefer_trading` is set |
 """
