@@ -106,10 +106,10 @@ HISTORY: Final = Part(
             "add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* *remains "
             "index_of cut *remov*"
         ),
-        "records.history.storage.head": "*_extent changing",
-        "records.history.storage.block_table": "cut *delete*",
-        "records.history.storage.retention": "*",
-        "records.history.storage.upkeep": "*scan*",
+        "records.history.head": "*_extent changing",
+        "records.history.block_table": "cut *delete*",
+        "records.history.retention": "*",
+        "records.history.upkeep": "*scan*",
         "records.history.blocks": "*_end* joins_head",
         "records.history.search.copies": "find_items items_among _packed_totals",
         "cluster.node.history_client": "* !_start_process !_serve !_tell_terms",

@@ -4,7 +4,7 @@ from typing import Final
 
 from raftbook.cluster.member.free_space import FreeSpace
 from raftbook.cluster.replication.storage.storage_space import lendable_bytes
-from raftbook.records.history.storage.sqlite_file import database_share
+from raftbook.records.history.sqlite_file import database_share
 from raftbook.records.history.worker.messages import Footprint
 
 _MIB: Final = 1 << 20

@@ -15,7 +15,7 @@ from raftbook.records.history.references.coverage import Coverage
 from raftbook.records.history.references.note import decode_note
 from raftbook.records.history.references.transfer import check_origin
 from raftbook.records.history.retained_totals import last_removed
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.state_machine import StateMachine
 
 

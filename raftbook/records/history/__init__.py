@@ -22,8 +22,12 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     conversion.py       rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
     blocks.py           packs, finds and checks the blocks of items
     proofs.py           shows which log a file belongs to
-    storage/            the parts of the database: its file, blocks, head, retention and upkeep
-    store.py            the database
+    sqlite_file.py      the connection, and the space that the file takes
+    block_table.py      writes the blocks, and keeps their index and the candles in step
+    head.py             what the file covers, and the transactions that change it
+    retention.py        removes the oldest items
+    upkeep.py           completes the index, and brings the file of an earlier release up to date
+    store.py            the database, made of these five parts
     salvage.py          reads the intact parts of a damaged file
     recovered.py        reads the intact parts of the output of SQLite's .recover
     ledger.py           the changes of an account's balances, and the balance after each

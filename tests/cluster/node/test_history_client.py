@@ -34,7 +34,7 @@ from raftbook.records.history.items import CHANGES_LEVEL, decode_order_event, lo
 from raftbook.records.history.lookups import Candles, Find, FindCandles, FindFees, FindItems, Items, Page, Totals
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.proofs import Proof, read_proofs
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.worker.messages import (
     Ask,
     Forget,

@@ -14,9 +14,9 @@ def pytest_asyncio_loop_factories():
 def tiny_blocks(monkeypatch):
     """A block has four items. A removal or a page has two blocks."""
     for name, value in {
-        "storage.block_table.ITEMS_PER_BLOCK": 4,
-        "storage.retention.BLOCKS_REMOVED_AT_ONCE": 2,
-        "storage.sqlite_file._PAGE_BYTES": 1_024,
+        "block_table.ITEMS_PER_BLOCK": 4,
+        "retention.BLOCKS_REMOVED_AT_ONCE": 2,
+        "sqlite_file._PAGE_BYTES": 1_024,
         "sections.BLOCKS_PER_SECTION": 4,
         "sections.CHILDREN": 2,
         "search.copies.PAGE_ITEMS": 8,

@@ -7,9 +7,9 @@ import pytest
 
 from raftbook.market_data.candles import HOUR_NS, MINUTE_NS, SECOND_NS
 from raftbook.market_data.minutes import minutes_of
+from raftbook.records.history.block_table import BlockTable
 from raftbook.records.history.items import log_index_of
 from raftbook.records.history.lookups import FindCandles
-from raftbook.records.history.storage.block_table import BlockTable
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import FILL_CORRECTED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, of_kind
@@ -92,7 +92,7 @@ def test_a_recount_takes_out_the_busts_that_an_earlier_release_neither_indexed_n
         earlier.setattr(BlockTable, "_take_busts", lambda _self, _blocks, rest: rest)
         old.add(120, items[:120])
         old.upkeep.note_scan()
-    monkeypatch.setattr("raftbook.records.history.storage.upkeep._BLOCKS_RECOUNTED_AT_ONCE", 3)
+    monkeypatch.setattr("raftbook.records.history.upkeep._BLOCKS_RECOUNTED_AT_ONCE", 3)
     with closing(Store(tmp_path / "history", is_durable=False, terms=terms())) as store:
         store.add(121, items[120:121])
         with pytest.raises(AssertionError):

@@ -11,7 +11,7 @@ from raftbook.records.history.conversion import ADDED_PAGES
 from raftbook.records.history.extent import NO_HISTORY_LIMIT, Extent, Span
 from raftbook.records.history.lookups import FindCandles, FindItems
 from raftbook.records.history.retained_totals import RetainedTotals
-from raftbook.records.history.storage.sqlite_file import MOST_WRITE_AHEAD_BYTES
+from raftbook.records.history.sqlite_file import MOST_WRITE_AHEAD_BYTES
 from raftbook.records.history.worker.limits import CONVERSION_STEP_BYTES, Limits, Needs
 from raftbook.records.history.worker.messages import Settings
 from raftbook.vocabulary.types import DAY_NS

@@ -9,9 +9,9 @@ from raftbook.errors import SequenceGapError
 from raftbook.records.history.blocks import decompress, joins_head
 from raftbook.records.history.boundaries import BlockBoundaries
 from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.head import read_extent
 from raftbook.records.history.lookups import FindItems
-from raftbook.records.history.storage.head import read_extent
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.worker import maintenance
 from raftbook.records.history.worker.gap_fill import GapFill
 from raftbook.records.history.worker.messages import Missing

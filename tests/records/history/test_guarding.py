@@ -16,10 +16,11 @@ from msgspec.structs import astuple, replace
 from raftbook.basics.file_names import HISTORY_NAME, REFERENCES_NAME
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.lookups import FindItems, Items, Page
+from raftbook.records.history.retention import Retention
 from raftbook.records.history.search.answering import answer
-from raftbook.records.history.storage.retention import Retention
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.store import Store
+from raftbook.records.history.upkeep import Upkeep
 from raftbook.records.history.worker.adopted import ADOPTED_NAME
 from raftbook.records.history.worker.messages import (
     AgreedTime,
@@ -681,7 +682,7 @@ def test_the_backup_of_a_corrupt_block_is_kept_until_the_history_has_caught_up(n
 
 
 def test_failed_indexing_is_retried_after_a_minute(node):
-    with node.failing("pack"):
+    with node.failing("pack", owner=Upkeep):
         node.start(told(0, 30), ASK, seconds=3)
     node.say(seconds=60)
     assert node.store.upkeep.is_packed

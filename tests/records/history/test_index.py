@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import without_details
+from raftbook.records.history import block_table, retention, sections, sqlite_file
 from raftbook.records.history import blocks as blocks_module
-from raftbook.records.history import sections
 from raftbook.records.history.blocks import decompress, read_fresh
 from raftbook.records.history.items import ACCEPTED, place_of
 from raftbook.records.history.lookups import (
@@ -33,7 +33,6 @@ from raftbook.records.history.lookups import (
     FoundItem,
 )
 from raftbook.records.history.search.answering import answer
-from raftbook.records.history.storage import block_table, retention, sqlite_file
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain

@@ -9,13 +9,13 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.basics.file_names import HISTORY_NAME
+from raftbook.records.history import block_table, retention, sqlite_file
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.extent import Extent, Span
+from raftbook.records.history.head import read_extent
 from raftbook.records.history.lookups import Find, Items
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.storage import block_table, retention, sqlite_file
-from raftbook.records.history.storage.head import read_extent
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.adopted import ADOPTED_NAME
 from raftbook.records.history.worker.messages import (

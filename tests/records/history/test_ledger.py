@@ -7,13 +7,12 @@ from random import Random
 import msgspec
 import pytest
 
-from raftbook.records.history import past_amounts, sections
+from raftbook.records.history import block_table, past_amounts, retention, sections
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines, PastBalance
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
-from raftbook.records.history.storage import block_table, retention
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind

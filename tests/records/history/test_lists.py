@@ -5,9 +5,9 @@ from contextlib import closing
 
 import pytest
 
+from raftbook.records.history import block_table
 from raftbook.records.history.lookups import Find, FindAcceptances
 from raftbook.records.history.selection import order_id_in
-from raftbook.records.history.storage import block_table
 from raftbook.records.history.store import Store
 from raftbook.serving.service.list_pasts import find_lists, known_lists
 from raftbook.serving.service.order_pasts import changes_of

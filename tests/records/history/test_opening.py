@@ -83,7 +83,7 @@ def folder():
 
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_an_error_in_opening_is_no_damage(folder, monkeypatch, obstacle):
-    monkeypatch.setattr("raftbook.records.history.storage.sqlite_file._BUSY_MS", 1)
+    monkeypatch.setattr("raftbook.records.history.sqlite_file._BUSY_MS", 1)
     path, heard, now = folder / HISTORY_NAME, [], 1_000.0
     filled(path, 30).close()
     file_id = path.stat().st_ino

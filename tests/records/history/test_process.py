@@ -10,6 +10,7 @@ import pytest
 
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.market_data.candles import without_details
+from raftbook.records.history import block_table, retention, sqlite_file
 from raftbook.records.history.blocks import compress
 from raftbook.records.history.checksums import refusing_damage
 from raftbook.records.history.conversion import ADDED_PAGES
@@ -24,7 +25,6 @@ from raftbook.records.history.lookups import (
     Items,
     Page,
 )
-from raftbook.records.history.storage import block_table, retention, sqlite_file
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import (
     AgreedTime,

@@ -14,6 +14,7 @@ import pytest
 
 from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import ALL_INTERVALS, CANDLE_INTERVALS, Candle
+from raftbook.records.history import block_table, retention
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import ACCEPTED, PREVENTED, decode_match, decode_order_event, place_of
 from raftbook.records.history.lookups import (
@@ -32,7 +33,6 @@ from raftbook.records.history.lookups import (
     FindWindows,
 )
 from raftbook.records.history.selection import items_of
-from raftbook.records.history.storage import block_table, retention
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
@@ -352,11 +352,11 @@ def test_a_checksum_does_not_depend_on_how_items_are_packed(store, played, monke
 
 def test_a_running_search_does_not_block_a_sync(tmp_path, monkeypatch):
     """A checkpoint would wait for the search, which never ends here."""
-    monkeypatch.setattr("raftbook.records.history.storage.sqlite_file._BUSY_MS", 3_600_000)
+    monkeypatch.setattr("raftbook.records.history.sqlite_file._BUSY_MS", 3_600_000)
     store = Store(tmp_path / "history.sqlite")
     with contextlib.closing(store.connect()):
         store.add(1, [])
-        syncing = threading.Thread(target=store.sync, daemon=True)
+        syncing = threading.Thread(target=store.file.sync, daemon=True)
         syncing.start()
         syncing.join(60)
         assert not syncing.is_alive()

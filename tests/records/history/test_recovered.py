@@ -24,8 +24,8 @@ WATERMARKS = {"n1-a": 7}
 @pytest.fixture(autouse=True)
 def small(monkeypatch):
     for name, value in {
-        "storage.block_table.ITEMS_PER_BLOCK": 12,
-        "storage.sqlite_file._PAGE_BYTES": PAGE_BYTES,
+        "block_table.ITEMS_PER_BLOCK": 12,
+        "sqlite_file._PAGE_BYTES": PAGE_BYTES,
         "search.copies.PAGE_ITEMS": 50,
     }.items():
         monkeypatch.setattr(f"raftbook.records.history.{name}", value)
@@ -142,6 +142,10 @@ def test_sqlite_recovery_restores_all_but_the_last_block_if_the_schema_or_a_root
         adopted_entries(tmp_path, played, watermarks={"n1-b": 9})
 
 
+def with_removal(store):
+    store.retention.remove_oldest()
+
+
 def with_gap(store):
     with closing(store.connect()) as reader:
         row = row_of_block(reader.connection, FIRST_NEW_BLOCK + 9)
@@ -157,14 +161,10 @@ def with_abandoned_past(store):
 
 
 @pytest.mark.parametrize("step", [pytest.param(13, marks=pytest.mark.system), pytest.param(1, marks=pytest.mark.long)])
-def with_removal(store):
-    store.retention.remove_oldest()
-
-
 @pytest.mark.parametrize("change", [with_gap, with_abandoned_past, with_removal])
 def test_a_zeroed_page_never_makes_incorrect_data_count_as_complete(tmp_path, played, change, step, monkeypatch):
     require_sqlite()
-    monkeypatch.setattr("raftbook.records.history.storage.retention.BLOCKS_REMOVED_AT_ONCE", 8)
+    monkeypatch.setattr("raftbook.records.history.retention.BLOCKS_REMOVED_AT_ONCE", 8)
     path = written(tmp_path, played, change)
     sound, counts = path.read_bytes(), []
     for page in range(1, len(sound) // PAGE_BYTES + 1, step):

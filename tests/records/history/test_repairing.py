@@ -8,7 +8,7 @@ import pytest
 from raftbook.records.history import salvage as salvage_module
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.salvage import Salvage
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.worker import quarantine
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.records.history.counted import (

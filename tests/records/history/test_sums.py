@@ -15,7 +15,7 @@ pytestmark = pytest.mark.quick
 
 @pytest.mark.parametrize("from_time", [0, None], ids=["oldest", "latest"])
 def test_one_second_candles_are_not_split_at_page_or_block_boundaries(tmp_path, monkeypatch, from_time):
-    monkeypatch.setattr("raftbook.records.history.storage.block_table.ITEMS_PER_BLOCK", 4)
+    monkeypatch.setattr("raftbook.records.history.block_table.ITEMS_PER_BLOCK", 4)
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         for index in range(1, 29):
             store.add(index, [trade(index, time=time_of(1) + (index - 1) // 7 * SECOND_NS)], digest_of(index))

@@ -7,7 +7,7 @@ from raftbook.records.history.blocks import items_in, rows_from
 from raftbook.records.history.items import place_of
 from raftbook.records.history.lookups import Find, FindRoom, Room
 from raftbook.records.history.search.scan import Steps, block_range
-from raftbook.records.history.storage.sqlite_file import database_share, size_of
+from raftbook.records.history.sqlite_file import database_share, size_of
 from raftbook.records.history.store import Reader
 from raftbook.vocabulary.types import DAY_NS, SECOND_NS
 

@@ -1,4 +1,4 @@
-"""Runs the file's upkeep (storage/upkeep.py) between queries, and scans it once for missing trades (boundaries.py)."""
+"""Runs the file's upkeep (upkeep.py) between queries, and scans it once for missing trades (boundaries.py)."""
 
 from bisect import bisect_right
 from collections.abc import Callable

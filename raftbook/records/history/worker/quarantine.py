@@ -15,8 +15,8 @@ from raftbook.basics.durable_files import replacing, write_whole
 from raftbook.basics.systems import sync_names
 from raftbook.records.history.checksums import DamagedFileError, checksum, refusing_damage
 from raftbook.records.history.extent import Span, without
-from raftbook.records.history.storage.head import read_extent
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.head import read_extent
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.types import MAX_INTEGER
 

@@ -22,7 +22,7 @@ from raftbook.records.history.references.coverage import Coverage, Waiver
 from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.records.history.references.note import decode_note
 from raftbook.records.history.references.transfer import Draft, check_origin, page_of
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.limits import Limits

@@ -11,7 +11,7 @@ from raftbook.basics.jobs import Job
 from raftbook.records.history.blocks import DamagedBlockError
 from raftbook.records.history.checksums import DamagedFileError, refusing_damage
 from raftbook.records.history.salvage import Salvage
-from raftbook.records.history.storage.sqlite_file import open_to_read
+from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.history_file import HistoryFile, size_on_disk

@@ -10,13 +10,13 @@ from typing import Final
 
 from raftbook.market_data.minutes import minutes_of
 from raftbook.records.history import conversion, proofs, retained_totals
+from raftbook.records.history.block_table import BlockTable, first_order_id, trades_in
 from raftbook.records.history.blocks import check_columns, items_in, read_blocks, read_fresh, rows_after, rows_from
 from raftbook.records.history.checksums import Database
 from raftbook.records.history.extent import Span
+from raftbook.records.history.head import Head
 from raftbook.records.history.items import Place, log_index_of, place_of
 from raftbook.records.history.money.terms import TermsCache
-from raftbook.records.history.storage.block_table import BlockTable, first_order_id, trades_in
-from raftbook.records.history.storage.head import Head
 from raftbook.vocabulary.types import MAX_INTEGER
 
 BLOCKS_REMOVED_AT_ONCE: Final = 64

@@ -8,10 +8,10 @@ from typing import NamedTuple
 import msgspec
 
 from raftbook.records.history import checksums, conversion, retained_totals
+from raftbook.records.history.block_table import BlockTable
 from raftbook.records.history.blocks import joins_head, note_end
 from raftbook.records.history.checksums import EXTENT, HEAD, DamagedFileError, Database
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.storage.block_table import BlockTable
 
 
 def _read_head(connection: sqlite3.Connection) -> tuple[int, int, int | None, bytes]:

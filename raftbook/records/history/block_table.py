@@ -26,7 +26,7 @@ from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOC
 from raftbook.records.history.items import ACCEPTED, head_of, log_index_of, place_of
 from raftbook.records.history.money.sums import Sums
 from raftbook.records.history.postings import Postings, add_money
-from raftbook.records.history.storage.sqlite_file import SqliteFile
+from raftbook.records.history.sqlite_file import SqliteFile
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of, of_kind
 from raftbook.vocabulary.events import Trade

@@ -6,13 +6,13 @@ from itertools import islice
 from typing import Final
 
 from raftbook.records.history import checksums, conversion, sections
+from raftbook.records.history.block_table import BlockTable
 from raftbook.records.history.blocks import items_in, read_block, rows_from
 from raftbook.records.history.busts import busted_by
 from raftbook.records.history.folding import fold_next
+from raftbook.records.history.head import Head
 from raftbook.records.history.money.terms import TermsCache
-from raftbook.records.history.storage.block_table import BlockTable
-from raftbook.records.history.storage.head import Head
-from raftbook.records.history.storage.sqlite_file import SqliteFile
+from raftbook.records.history.sqlite_file import SqliteFile
 
 _SCANNED: Final = 1
 """The `application_id` of a file that was scanned for missing trades. A repaired file is scanned again."""
