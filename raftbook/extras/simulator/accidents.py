@@ -6,6 +6,7 @@ found only at an address that somebody knows.
 
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
 from raftbook.basics.file_names import CONFLICT_NAME, EVIDENCE_NAME
@@ -219,6 +220,21 @@ def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
     return draw_writing(draw, settings)
 
 
+def result_of(seed: int, cluster: SimulatedCluster, checks: AccidentChecks) -> Outcome:
+    """Returns the figures that lives with accidents and lives with payments have in common."""
+    return Outcome(
+        seed=seed,
+        virtual_s=cluster.scheduler.now - cluster.started_at,
+        executed=len(checks.executed),
+        attempts=checks.submissions,
+        answered=len(checks.acknowledged),
+        entries=checks.entry_count,
+        messages=cluster.network.messages_sent,
+        checks=checks.checks_made,
+        trace_digest=cluster.trace_digest,
+    )
+
+
 def live_with_accidents(
     seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None
 ) -> Outcome:
@@ -234,18 +250,10 @@ def live_with_accidents(
         operator.start_everything()
         cluster.run_for(AFTERMATH_S)
         checks.finished()
-        return Outcome(
-            seed=seed,
-            virtual_s=cluster.scheduler.now - cluster.started_at,
-            executed=len(checks.executed),
-            attempts=checks.submissions,
-            answered=len(checks.acknowledged),
-            entries=checks.entry_count,
+        return replace(
+            result_of(seed, cluster, checks),
             terms=max(log.term for node in cluster.nodes.values() for log in node.journals.values()),
             beyond_help=Counter(checks.beyond_help),
-            messages=cluster.network.messages_sent,
-            checks=checks.checks_made,
-            trace_digest=cluster.trace_digest,
             faults=operator.counts,
             halts=checks.halts + Counter(wrong_cluster=cluster.refused_handshakes),
         )

@@ -11,6 +11,7 @@ import sqlite3
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import closing, suppress
+from dataclasses import replace
 from functools import partial
 from itertools import count
 from pathlib import Path
@@ -22,6 +23,7 @@ from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.errors import InvalidCommandError, NotReadyError
 from raftbook.extras.simulator.accident_checks import AccidentChecks
+from raftbook.extras.simulator.accidents import result_of
 from raftbook.extras.simulator.clients import hand_in
 from raftbook.extras.simulator.ledger_workload import LedgerFlow
 from raftbook.extras.simulator.life import DEFAULT_STEPS, Outcome
@@ -312,17 +314,9 @@ def live_with_payments(
         cluster.run_for(3.0)
         for name in draw.choices(focus.faults or [*faults.menu], k=max(1, steps // STEPS_PER_FAULT)):
             faults.suffer(name)
-        return Outcome(
-            seed=seed,
-            virtual_s=cluster.scheduler.now - cluster.started_at,
-            executed=len(checks.executed),
-            attempts=checks.submissions,
-            answered=len(checks.acknowledged),
-            entries=checks.entry_count,
-            messages=cluster.network.messages_sent,
-            checks=checks.checks_made,
+        return replace(
+            result_of(seed, cluster, checks),
             recovery_s=faults.longest_wait_s,
-            trace_digest=cluster.trace_digest,
             faults=faults.counts,
             recoveries=+checks.recoveries,
         )
