@@ -27,7 +27,8 @@ TRADE = [ORDER, ORDER._replace(account="bob", side=Side.SELL)]
 
 
 def take_for_large(service: NodeService) -> None:
-    service._member._settings = service._member._settings._replace(stop_snapshot_log_bytes=0)
+    policy = service._member.snapshots
+    policy._settings = policy._settings._replace(stop_snapshot_log_bytes=0)
 
 
 async def after_a_trade(folder: Path, **limits: int) -> tuple[NodeService, list[BaseException]]:
