@@ -26,6 +26,7 @@
     ├── NotEnabledError         a command needs a feature level that the cluster does not have
     ├── MajorityNeededError     a change of the cluster would cost its majority, or override one that works
     ├── InvalidCommandError     JSON that is not a valid command; the message names the field and what is expected
+    │   ├── NothingWaivedError  a waiver of references that is not needed, or that a member cannot be asked about
     │   └── WrongSymbolError    a cancel or replace of an order that has another symbol than it says
     ├── InvalidKeyError         text that is not an API key; the message never shows a secret
     ├── InvalidNoteError        a receipt, checkpoint or list of voters that is malformed, changed or not signed enough
@@ -214,6 +215,10 @@ class InvalidCommandError(RaftbookError):
     def __init__(self, message: str, field: str | None = None) -> None:
         super().__init__(message)
         self.field = field
+
+
+class NothingWaivedError(InvalidCommandError):
+    code = "nothing_waived"
 
 
 class WrongSymbolError(InvalidCommandError):

@@ -42,6 +42,10 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
     query = case.query
     if not query:
         return
+    if "owner" in query:
+        query.setdefault("reference", "w1")
+    if "reference" in query and case.path in ("/v1/transfers", "/v1/payment"):
+        query.setdefault("account", "alice")
     if query.keys() & {"symbol", "question", "all"}:
         query.pop("ended", None)
     if case.path == "/v1/positions" and "ruled_out" in query:
@@ -58,7 +62,7 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         query["status"] = "closed"
     if case.path == "/v1/orders" and query.get("status") == "closed":
         query.pop("from_order_id", None)
-    for name in query.keys() & {"from_time", "to_time", "since"}:
+    for name in query.keys() & {"from_time", "to_time", "since", "before"}:
         if isinstance(query[name], str):  # RFC 3339 allows more digits than nanoseconds have.
             query[name] = re.sub(r"(\.[0-9]{9})[0-9]+", r"\1", query[name])
     if query.get("wait") == "pending":
@@ -72,8 +76,9 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
 
 @schemathesis.hook
 def filter_failure(_context: Any, failure: Any, _case: Any, response: Any) -> bool:
-    """A schema cannot say which names are symbols, and `cancel_all` refuses those as its account."""
-    return not (isinstance(failure, RejectedPositiveData) and b"so nothing was canceled; for the " in response.content)
+    """A schema cannot say which names are symbols, which `cancel_all` refuses, or which times are in the future."""
+    words = (b"so nothing was canceled; for the ", b"before: is in the future")
+    return not (isinstance(failure, RejectedPositiveData) and any(one in response.content for one in words))
 
 
 def stamp_in_range(sender: int, number: int, after: int, until: int) -> Stamp:

@@ -15,7 +15,7 @@ from raftbook.records.history.extent import Span
 from raftbook.records.history.items import Place
 from raftbook.records.history.ledger import Holdings, Line
 from raftbook.vocabulary.records import AssetRecord, HoldRecord
-from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, Number
+from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
 Cursor = tuple[int, int]
 
@@ -362,14 +362,11 @@ class Stretch(Struct, frozen=True, array_like=True):
     corrected_trades: list[int] = []
 
 
-class PastBalance(Struct, frozen=True, array_like=True, gc=False):
-    account: str
-    asset: str
-    balance: Number
-
-
 class Balances(Struct, frozen=True, array_like=True):
-    """Each encoded PastBalance that is not zero, by account and asset. None if the history cannot compute them."""
+    """Each balance that is not zero, by account and asset. None if the history cannot compute them.
+
+    A row is the JSON of a `documents.PastBalance`, so that the node has no work for each row.
+    """
 
     rows: list[bytes] | None
 

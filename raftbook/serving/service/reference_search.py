@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
-from raftbook.errors import InvalidCommandError, NotReadyError
+from raftbook.errors import NothingWaivedError, NotReadyError
 from raftbook.queries.references import answer_to, is_held, paid_terms, search_is_enough, waived_index_of, wanted_index
 from raftbook.records.history.extent import Span
 from raftbook.records.history.lookups import FindReferences, KnownReferences, WaiveHoles
@@ -156,7 +156,7 @@ async def whereabouts_of(service: Service, account: str, reference: str, wait_s:
 async def prepare_waiver(service: Service) -> None:
     """Tells each member what a `waive_references` will cover: the references that all members lack now.
 
-    Raises InvalidCommandError if there are none, or if a member cannot be asked.
+    Raises NothingWaivedError if there are none, or if a member cannot be asked.
     """
     references, state = service.references, service.state
     members: list[str | None] = [None, *references.peers()]
@@ -165,20 +165,20 @@ async def prepare_waiver(service: Service) -> None:
         lost: tuple[Span, ...] = (Span(0, MAX_INTEGER),)
         for member, spans in zip(members, missing, strict=True):
             if not spans:
-                raise InvalidCommandError(
+                raise NothingWaivedError(
                     f"nothing was waived: {member or 'the node that was asked'} knows all payments of the last 30 "
                     "days, and the other nodes get them from it by themselves"
                 )
             lost = common(lost, spans)
         if not lost:
-            raise InvalidCommandError(
+            raise NothingWaivedError(
                 "nothing was waived: the nodes together know all payments of the last 30 days, and merge them by "
                 "themselves; wait for that"
             )
         for member in members:
             await references.ask(member, WaiveHoles(state.index, lost, waived_index_of(state)), bool, _PATIENCE_S)
     except NotReadyError as error:
-        raise InvalidCommandError(
+        raise NothingWaivedError(
             f"nothing was waived, since each member must be asked what it knows: {error}. Start or upgrade that node, "
             "or remove it with `raftbook cluster remove-node`"
         ) from error

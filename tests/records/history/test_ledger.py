@@ -7,10 +7,11 @@ from random import Random
 import msgspec
 import pytest
 
+from raftbook.formats.json.numbers import number_text
 from raftbook.records.history import block_table, past_amounts, retention, sections
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings, Line
-from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines, PastBalance
+from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
 from raftbook.records.history.store import Store
@@ -155,14 +156,14 @@ def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_i
                 question = encode_plain(FindBalances(accounts, asset, before, index, encoded, has_fees, assets))
                 answer = encode_plain(answered(store, msgspec.msgpack.decode(question, type=FindBalances)))
                 rows = msgspec.msgpack.decode(answer, type=Balances).rows
-                found = rows and [msgspec.msgpack.decode(row, type=PastBalance) for row in rows]
+                found = rows and [tuple(msgspec.json.decode(row).values()) for row in rows]
                 lines = [line for name in names for line in true[name] if asset in (None, line.change.asset)]
                 last = {line.change[:2]: line.balance for line in lines if line.place.timestamp < before}
                 earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
                 later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
                 is_whole_before = all(later <= after for after, _ in holes)
                 is_whole_after = all(up_to < earlier for _, up_to in holes)
-                expected = [PastBalance(*name, last[name]) for name in sorted(last) if last[name].mantissa]
+                expected = [(*name, number_text(last[name])) for name in sorted(last) if last[name].mantissa]
                 assert found == (expected if is_whole_before or is_whole_after else None), (life, accounts, holes)
 
 

@@ -10,10 +10,11 @@ from typing import Final
 
 import msgspec
 
+from raftbook.formats.json import decimal_text, dumps
 from raftbook.records.history.blocks import read_block, read_fresh, rows_from
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import place_of
-from raftbook.records.history.lookups import Balances, Find, FindBalances, PastBalance
+from raftbook.records.history.lookups import Balances, Find, FindBalances
 from raftbook.records.history.money.sums import Sums
 from raftbook.records.history.past_amounts import FRESH, ROWS_PER_STEP, Amounts, PastAmounts
 from raftbook.records.history.postings import ADJUSTED, PAYOUTS, SETTLED, TRANSFERS, add_money
@@ -21,7 +22,6 @@ from raftbook.records.history.search.scan import Steps, block_range
 from raftbook.records.history.search.totals import ALL_FEES
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with
 from raftbook.records.history.store import Reader
-from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.records import BalanceRecord
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number, fine_units
 
@@ -66,7 +66,7 @@ def _rows(amounts: Amounts, others: Amounts, question: FindBalances) -> Steps[li
                 units = Number(amount, MAX_DECIMALS).to_units(decimals)
                 if units is None or amounts[name] != others[name]:
                     return None
-                rows.append(encode_plain(PastBalance(account, asset, Number(units, decimals))))
+                rows.append(dumps({"account": account, "asset": asset, "balance": decimal_text(units, decimals)}))
         yield
     return rows
 

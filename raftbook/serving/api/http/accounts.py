@@ -1,6 +1,8 @@
 """Endpoints about assets and accounts."""
 
+import heapq
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from itertools import batched
 from typing import Final
 
 from msgspec import Raw
@@ -228,7 +230,14 @@ async def balances_of_all(
 ) -> tuple[int, list[Raw]]:
     """Returns a log index, and the balances of all accounts at that index, sorted by account and asset."""
     index, found = await of_all_accounts(feed, lambda state, account: _texts(state, account, asset), yield_now)
-    return index, [text for account in sorted(found) for text in found[account]]
+    runs, texts = [], []
+    for batch in batched(found, PART, strict=False):  # Sorting 100,000 names at once would block the loop for 40 ms.
+        runs.append(sorted(batch))
+        await yield_now()
+    for batch in batched(heapq.merge(*runs), PART, strict=False):
+        texts += [text for account in batch for text in found[account]]
+        await yield_now()
+    return index, texts
 
 
 async def of_all_accounts[FoundT](

@@ -9,6 +9,7 @@ from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import (
     InvalidCommandError,
     NotEnabledError,
+    NothingWaivedError,
     OrdersRefusedError,
     ProblemError,
     RaftbookError,
@@ -75,5 +76,6 @@ def _refusal(report: Json) -> RaftbookError:
     if report["reason"] == WrongSymbolError.code:
         return WrongSymbolError(detail, "symbol")
     members = {"shard": report["shard"]} if "shard" in report else {}
-    status = 409 if report["reason"] in (NotEnabledError.code, OrdersRefusedError.code, Reason.UNKNOWN_TRADE) else 403
+    conflicts = (NotEnabledError.code, NothingWaivedError.code, OrdersRefusedError.code, Reason.UNKNOWN_TRADE)
+    status = 409 if report["reason"] in conflicts else 403
     return ProblemError(status, str(report["reason"]), detail, members=members)

@@ -23,8 +23,10 @@ from raftbook.serving.api.http.problem_codes import merged
 from raftbook.serving.api.reading.query import PATH_PARAMETERS, Parameter, Query
 from raftbook.serving.server.formats.media_types import CBOR, JSON
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
+from raftbook.vocabulary.command_bytes import _FIELDS_OF_LEGS
 from raftbook.vocabulary.commands import TABLE, RaiseLevel
-from raftbook.vocabulary.types import Role
+from raftbook.vocabulary.records import Leg
+from raftbook.vocabulary.types import LegType, Role
 
 Json = dict[str, Any]
 
@@ -46,6 +48,7 @@ Feeds and order entry over WebSocket are at `/v1/stream`.
 
 _ORDER_IDS: Final = frozenset({"order_id", "client_order_id"})
 _SIZES: Final = ("quantity", "spend", "proceeds")
+_ZERO: Final = r"^0(\.0+)?([eE].*)?$"
 _EITHER: Final = {
     "CancelOrderForm": ("client_order_id", "order_id"),
     "ReplaceOrderForm": ("client_order_id", "order_id"),
@@ -59,6 +62,21 @@ _APART: Final = tuple(row.op for row in TABLE if row.level > 1 or row.kind is Ra
 
 def _having(*fields: str) -> Json:
     return {"required": list(fields), "properties": {field: {"not": {"type": "null"}} for field in fields}}
+
+
+def _leg_of(op: LegType) -> Json:
+    """Returns the constraint on the fields of a leg with this `op`, as `fault_of_leg` checks it."""
+    needed, allowed = _FIELDS_OF_LEGS[op]
+    unset = {name: {"enum": [None, False]} for name in Leg._fields[2:] if name not in (*needed, *allowed)}
+    given = {name: {"not": {"type": "null"}} for name in needed}
+    leg: dict[str, Any] = {
+        "required": needed,
+        "properties": {"op": {"enum": [op.label]}, **given, **unset},
+    }
+    if op is LegType.CAPTURE:
+        leg["properties"]["amount"] = {"not": {"anyOf": [{"enum": [0]}, {"type": "string", "pattern": _ZERO}]}}
+        leg["anyOf"] = [{"required": ["amount"]}, {"properties": {"keep_rest": {"enum": [False]}}}]
+    return leg
 
 
 def _rule(**choices: list[Json]) -> Json:
@@ -163,6 +181,7 @@ class _Schemas:
                 {"properties": {"orders": {"prefixItems": [sized]}, "list_type": {"enum": ["oto", "otoco"]}}},
             ]
         )
+        self.components["LegForm"] |= _rule(oneOf=[*map(_leg_of, LegType)])
         for form in FORMS.values():
             self.components[form.__name__]["not"] = _ONE_END
         for component in self.components.values():

@@ -75,6 +75,7 @@ SUBMITTING: Final[Codes] = {
 }
 NEW_ORDERS: Final[Codes] = {409: ("orders_refused",)}
 ONE_COMMAND: Final[Codes] = {409: REFUSALS, 503: ("outcome_unknown",)}
+WAIVING: Final[Codes] = {409: ("nothing_waived",)}
 STAMPED: Final[Codes] = {409: ("stamp_refused",)}
 WITH_BODY: Final[Codes] = {413: ("body_too_large",), 415: ("unsupported_media_type",)}
 UNKNOWN_SYMBOL: Final[Codes] = {404: ("unknown_symbol",)}

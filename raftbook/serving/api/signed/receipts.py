@@ -6,11 +6,11 @@ Each voter writes the text from its own history. So equal texts show a client th
 from contextlib import suppress
 from typing import Final
 
+import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
 from raftbook.errors import NotHeldError, ProblemError, RaftbookError
-from raftbook.formats.json.numbers import number_text
 from raftbook.notary.receipts import balance_text, fill_text
 from raftbook.queries.markets import is_corrected
 from raftbook.queries.venue import progress_of
@@ -21,7 +21,7 @@ from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.history import OF_ACCOUNT, fill_document
 from raftbook.serving.api.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.api.signed.notes import SigningHandlers, signed_endpoint
-from raftbook.serving.api.venue.past_balances import decode_past_balance, find_past_balances, wait_for_log_time
+from raftbook.serving.api.venue.past_balances import find_past_balances, wait_for_log_time
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.service.http_callers import caller_of
 
@@ -86,5 +86,5 @@ class ReceiptHandlers(SigningHandlers):
         rows = await find_past_balances(self._service, (account,), None, before, wait_s)
         if rows is None:
             raise NotHeldError(_LACKING)
-        texts = {one.asset: number_text(one.balance) for one in map(decode_past_balance, rows)}
+        texts = {one["asset"]: one["balance"] for one in map(msgspec.json.decode, rows)}
         return self.sign(balance_text(voters.cluster_id, account, before, texts))

@@ -4,16 +4,15 @@ import asyncio
 from datetime import UTC, datetime
 from typing import Final
 
-import msgspec
+from msgspec import Raw
 from starlette.requests import Request
 
 from raftbook.errors import NotHeldError, NotReadyError
-from raftbook.formats.json import Json, documents
-from raftbook.formats.json.numbers import number_text
+from raftbook.formats.json import documents
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.venue import assets_of, fee_accounts_of, progress_of
-from raftbook.records.history.lookups import Balances, FindBalances, PastBalance
+from raftbook.records.history.lookups import Balances, FindBalances
 from raftbook.serving.api.http.accounts import of_all_accounts
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.reading.query import ACCOUNT, ASSET, READ_WAIT_S, Query, settle_read, time_parameter
@@ -36,8 +35,6 @@ _UNKNOWN: Final = (
     "ask a node whose GET /v1/history shows no gap, or choose a later time"
 )
 
-decode_past_balance: Final = msgspec.msgpack.Decoder(PastBalance).decode
-
 
 class PastBalanceHandlers(Handlers):
     @read_endpoint(
@@ -59,12 +56,7 @@ class PastBalanceHandlers(Handlers):
         rows = await find_past_balances(self._service, accounts, query["asset"], query["before"], wait_s)
         if rows is None:
             raise NotHeldError(_UNKNOWN)
-        return HttpAnswer(Items(rows, _document), log_index)
-
-
-def _document(row: bytes) -> Json:
-    one = decode_past_balance(row)
-    return {"account": one.account, "asset": one.asset, "balance": number_text(one.balance)}
+        return HttpAnswer(Items(rows, Raw), log_index)
 
 
 async def wait_for_log_time(service: NodeExchangeService, before: int, wait_s: float) -> None:
@@ -91,7 +83,7 @@ async def wait_for_log_time(service: NodeExchangeService, before: int, wait_s: f
 async def find_past_balances(
     service: NodeExchangeService, accounts: tuple[str, ...] | None, asset: str | None, before: int, wait_s: float
 ) -> list[bytes] | None:
-    """Returns the encoded PastBalances, or None if the history cannot tell. Log time must have reached `before`."""
+    """Returns the JSON of each balance, or None if the history cannot tell. Log time must have reached `before`."""
 
     def read(state: State, account: str) -> bytes:
         return encode_plain(balances_of(state, account, asset))

@@ -14,6 +14,7 @@ from raftbook.errors import (
     NoQuorumError,
     NotEnabledError,
     NotHeldError,
+    NothingWaivedError,
     NotReadyError,
     OrdersRefusedError,
     OutcomeUnknownError,
@@ -34,6 +35,7 @@ WWW_AUTHENTICATE: Final = 'Bearer realm="raftbook", Raftbook-Signature realm="ra
 
 _STATUS_OF_ERROR: Final[dict[type[RaftbookError], int]] = {
     InvalidCommandError: 400,
+    NothingWaivedError: 409,
     WrongSymbolError: 409,
     NotEnabledError: 409,
     MajorityNeededError: 409,

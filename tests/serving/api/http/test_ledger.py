@@ -173,7 +173,7 @@ class TestBeyondTheTable:
 
     async def test_a_waiver_is_refused_while_a_node_knows_all_references(self, service, http):
         refused = await http.post("/v1/history/waive-references", json={})
-        assert_refused(refused, 400, "malformed")
+        assert_refused(refused, 409, "nothing_waived")
         assert "knows all payments" in refused.text
         async with serve(NodeApp(service)) as url, open_stream(url) as stream:
             await stream.say(request_id=1, op="waive_references")

@@ -94,11 +94,12 @@ async def test_a_listing_of_all_balances_is_consistent_while_money_moves(service
     usd = Number(10, 0)
     for account in accounts:
         service.execute(Deposit(account, "USD", usd, "d"))
-    yields = 0
+    yields, expected = 0, {}
 
     async def on_yield():
         nonlocal yields
         yields += 1
+        expected[service.state.index] = [*map(record_to_json, service.state.exchange.balances(None, "USD"))]
         service.execute(Transfer(accounts[yields], "USD", usd, f"t{yields}", accounts[-yields]))
         service.execute(Transfer(accounts[-yields - 9], "USD", usd, f"t{yields}", f"new{yields}"))
         if yields == 3:
@@ -106,10 +107,8 @@ async def test_a_listing_of_all_balances_is_consistent_while_money_moves(service
 
     index, texts = await balances_of_all(lambda: service.feed, "USD", on_yield)
 
-    assert yields > 5
-    exchange = service.state.exchange
-    assert index == service.state.index
-    assert list(map(msgspec.json.decode, texts)) == list(map(record_to_json, exchange.balances(None, "USD")))
+    assert index > [*expected][4]
+    assert list(map(msgspec.json.decode, texts)) == expected[index]
 
 
 async def test_an_unknown_asset_gets_404_with_suggestions(service, http):

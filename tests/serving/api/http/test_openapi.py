@@ -19,7 +19,7 @@ from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import EndpointRoute
 from raftbook.serving.api.http.problem_codes import REFUSALS
 from raftbook.serving.process.node_app import NodeApp
-from raftbook.vocabulary.types import EventKind, Reason
+from raftbook.vocabulary.types import EventKind, LegType, Reason
 from tests.fuzzing.__main__ import PROJECT_FOLDER
 from tests.serving.api.test_page import own_scripts
 from tests.support.memory_node import MemoryNode
@@ -266,3 +266,14 @@ def test_schemathesis_finds_no_issues_in_a_running_node():
 
     assert ended.returncode == 0, ended.stdout[-6000:] + ended.stderr[-2000:]
     assert "No issues found" in ended.stdout
+
+
+async def test_the_schema_and_the_parser_agree_on_the_fields_of_each_kind_of_leg(document):
+    check, form = OpenApiCheck(document), {"$ref": "#/components/schemas/TransferListForm"}
+    values = {"asset": ["USD"], "amount": ["1", "0.0"], "to_account": ["bob"], "hold": ["h"]}
+    values |= {"keep_rest": [True, False], "expire_time": [2**61]}
+    for op, *chosen in product(LegType, *([None, *some] for some in values.values())):
+        leg = {"op": op.label, **{name: one for name, one in zip(values, chosen, strict=True) if one is not None}}
+        command = {"op": "transfer_list", "account": "ann", "reference": "r", "legs": [leg]}
+        with nullcontext() if check.fault_of_document(form, command) is None else pytest.raises(InvalidCommandError):
+            command_from_json(json.dumps(command))
