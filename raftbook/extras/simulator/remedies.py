@@ -42,6 +42,7 @@ from raftbook.cluster.replication.storage.log_segments import LogImage, segment_
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.cluster.replication.voter_side import VoterSide
 from raftbook.engine.exchange import Exchange
+from raftbook.engine.executor import Executor
 from raftbook.engine.orders import order_commands
 from raftbook.engine.state.reference_table import ReferenceTable
 from raftbook.engine.state.request import EngineRequest
@@ -321,7 +322,7 @@ def _leads_and_means_to_stay(_: Any, node: LeaderSide) -> bool:
     return node._leads and node._core.noop_index is not None and not node.is_transferring
 
 
-@_remedy("a dot that such a leader repeats is executed once", OWN, Exchange, "execute", _leads_and_means_to_stay)
+@_remedy("a dot that such a leader repeats is executed once", OWN, Executor, "execute", _leads_and_means_to_stay)
 def _execute_everything(execute: Any, exchange: Exchange, log_index: int, raw_entry: bytes) -> Any:
     """Bug: executes every command in the log, including duplicates."""
     before = dict(exchange.watermarks)
