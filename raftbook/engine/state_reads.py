@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, SupportsIndex
 from mypy_extensions import mypyc_attr
 
 from raftbook.engine.book.order import Order
-from raftbook.engine.book.terms import Terms
+from raftbook.engine.book.terms import OrderTerms
 from raftbook.engine.fix_sessions.invariants import check_sessions
 from raftbook.engine.fix_sessions.table import Sessions
 from raftbook.engine.instrument.amounts import Refusal
@@ -192,7 +192,7 @@ class StateReads(State):
             return Refusal(Reason.MALFORMED, checked.detail)
         assert isinstance(checked, NewOrder), "only a new order or list can be tried"
         judged = judge_order(self, self.request.of_order(checked))
-        return None if isinstance(judged, Terms) else judged
+        return None if isinstance(judged, OrderTerms) else judged
 
     def orders(
         self,

@@ -102,7 +102,7 @@ def kept_trade(state: State, trade_id: int, *, is_ended: bool = False) -> Trade 
     return None
 
 
-class Outcome(NamedTuple):
+class AdjustmentPreview(NamedTuple):
     """The result of a dry run. `amounts` and `shortfalls` are sorted rows of account, asset and amount.
 
     `shortfalls` are the amounts that accounts could not pay. If the outcome is `possible`, they would become debts.
@@ -131,7 +131,7 @@ def _allows_debt(command: Adjustment | SettleQuestion) -> bool:
     return not isinstance(command, SettleQuestion) and bool(command.allow_debt)
 
 
-def dry_run(state: State, command: Adjustment | SettleQuestion) -> Outcome:
+def dry_run(state: State, command: Adjustment | SettleQuestion) -> AdjustmentPreview:
     """Returns the outcome that the command would have as the next entry of the log. It changes nothing."""
     writer = state.exchange.writer
     # Disable the heartbeat hook: this may run in a forked child, which must not send heartbeats for its node.
@@ -142,16 +142,16 @@ def dry_run(state: State, command: Adjustment | SettleQuestion) -> Outcome:
         writer.on_long_work = on_long_work
 
 
-def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
+def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> AdjustmentPreview:
     exchange = state.exchange
     plan = settlement_prices(exchange, command) if isinstance(command, SettleQuestion) else plan_of(exchange, command)
     if isinstance(plan, Refusal):
-        return Outcome("refused", plan)
+        return AdjustmentPreview("refused", plan)
     if plan.is_duplicate if isinstance(plan, Plan) else not plan:
-        return Outcome("duplicate")
+        return AdjustmentPreview("duplicate")
     refusal = refusal_of_plan(exchange, plan, _allows_debt(command)) if isinstance(plan, Plan) else None
     if refusal is not None and refusal.reason is not Reason.INSUFFICIENT_FUNDS:
-        return Outcome("refused", refusal)
+        return AdjustmentPreview("refused", refusal)
     prices, totals = (plan.prices, Counter(plan.totals)) if isinstance(plan, Plan) else (plan, Counter())
     totals.update(first_payouts(exchange, plan.paid_prices if isinstance(plan, Plan) else plan))
     amounts = [
@@ -160,10 +160,12 @@ def _outcome_of(state: State, command: Adjustment | SettleQuestion) -> Outcome:
         if units
     ]
     shortfalls = shortfalls_of(exchange, plan) if isinstance(plan, Plan) else []
-    return Outcome("possible" if refusal is None else "refused", refusal, [*prices.items()], amounts, shortfalls)
+    return AdjustmentPreview(
+        "possible" if refusal is None else "refused", refusal, [*prices.items()], amounts, shortfalls
+    )
 
 
-def orders_of_debtors(state: State, outcome: Outcome) -> list[OrderState]:
+def orders_of_debtors(state: State, outcome: AdjustmentPreview) -> list[OrderState]:
     """The live orders that the accounts with a shortfall would keep, by account."""
     ending, names = dict(outcome.prices), dict.fromkeys(account for account, _, _ in outcome.shortfalls)
     return [order for name in names for order in state.exchange.orders(name) if order.symbol not in ending]

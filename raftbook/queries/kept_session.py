@@ -3,7 +3,7 @@
 
 from typing import Final, final
 
-from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.session import EngineSession
 from raftbook.engine.state.state import Adjustments
 from raftbook.queries import State
 from raftbook.vocabulary.events import OrderState
@@ -23,7 +23,7 @@ class KeptSession:
 
     __slots__ = ("_adjustments", "_session", "account", "is_drop_copy", "session_id")
 
-    def __init__(self, session: Session, adjustments: Adjustments) -> None:
+    def __init__(self, session: EngineSession, adjustments: Adjustments) -> None:
         self._adjustments = adjustments
         self._session = session
         self.session_id = session.session_id

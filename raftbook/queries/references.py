@@ -3,7 +3,7 @@
 from raftbook.engine.ledger.references import index_to_search, takes_new, terms_of
 from raftbook.queries import State
 from raftbook.vocabulary.records import HoldRecord
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 
 
 def wanted_index(state: State) -> int | None:
@@ -40,6 +40,6 @@ def last_paid_at(state: State) -> int:
     return table.queue[-1].time if table.queue else state.exchange.time if table.by_account else 0
 
 
-def answer_to(state: State, account: str, reference: str) -> AnsweredTransfer | None:
+def answer_to(state: State, account: str, reference: str) -> IdempotencyRecord | None:
     """What the exchange remembers of a reference: a payment, a refusal, or a hold that is open or has ended."""
     return state.exchange.references.known(account, reference)

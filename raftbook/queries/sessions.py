@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection
 from typing import NamedTuple
 
-from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.session import EngineSession
 from raftbook.engine.fix_sessions.table import forget_time
 from raftbook.queries import State
 from raftbook.vocabulary.types import SessionAction, SessionType
@@ -79,7 +79,7 @@ def risks_of(state: State, session_id: int, action: SessionAction) -> tuple[bool
     return state.exchange.sessions.by_id[session_id].risks_of(action)
 
 
-def _status(session: Session) -> SessionStatus:
+def _status(session: EngineSession) -> SessionStatus:
     outbox = session.outbox
     return SessionStatus(
         session.session_id,
@@ -98,5 +98,5 @@ def _status(session: Session) -> SessionStatus:
     )
 
 
-def _node_of(session: Session) -> str | None:
+def _node_of(session: EngineSession) -> str | None:
     return None if session.connected_at is None else session.connected_at.rpartition(".")[0]

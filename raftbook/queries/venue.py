@@ -8,7 +8,7 @@ from typing import NamedTuple
 from raftbook.engine.admin.nodes import keys_of_voters, voters_version
 from raftbook.queries import State
 from raftbook.vocabulary.records import AccountLimits, AssetRecord, Instrument, KeyRecord
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 
 
 class Progress(NamedTuple):
@@ -54,7 +54,7 @@ def last_move_of(state: State) -> object:
     return state.exchange.references.last_move
 
 
-def transfers_of(state: State) -> deque[AnsweredTransfer] | None:
+def transfers_of(state: State) -> deque[IdempotencyRecord] | None:
     """The remembered deposits, withdrawals and transfers, even refused ones, oldest first. None below feature level 4.
 
     This is not a copy. Loading a snapshot replaces it.

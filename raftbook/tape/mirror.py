@@ -22,7 +22,7 @@ from raftbook.engine.book.account import Account
 from raftbook.engine.book.order import Order
 from raftbook.engine.book.registry import OrderRegistry
 from raftbook.engine.book.steady_dict import SteadyDict
-from raftbook.engine.book.terms import OrderRequest, Terms
+from raftbook.engine.book.terms import OrderRequest, OrderTerms
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.instrument.contract import Contract
@@ -317,7 +317,9 @@ class Mirror:
 
     def _order(self, book: OrderBook, order_id: int, side: int, price: int, quantity: int, time_in_force: int) -> Order:
         self._request.side, self._request.time_in_force = side, time_in_force
-        return Order(order_id, self._account, self._request, book.listing, Terms(price, quantity, NONE, NONE, NONE))
+        return Order(
+            order_id, self._account, self._request, book.listing, OrderTerms(price, quantity, NONE, NONE, NONE)
+        )
 
     def _add(self, book: OrderBook, order_id: int, side: int, price: int, quantity: int) -> None:
         level = book.side_of(side).level_at(price)

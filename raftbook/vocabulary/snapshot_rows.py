@@ -394,7 +394,7 @@ class OwnFeesRow(NamedTuple):
     taker_fee: _TakerFee
 
 
-class AnsweredTransfer(NamedTuple):
+class IdempotencyRecord(NamedTuple):
     """A reference that was answered at log time `time` (ns). If its command was refused, it has a reason.
 
     A deposit, withdrawal or transfer has its terms in the fields up to `to_account`, with the amount in lowest terms.
@@ -414,7 +414,7 @@ class AnsweredTransfer(NamedTuple):
     terms: Annotated[Natural, Added(9)] | None = None
     hold: Annotated[HoldRecord, Added(9)] | None = None
 
-    def is_copy_of(self, other: AnsweredTransfer) -> bool:
+    def is_copy_of(self, other: IdempotencyRecord) -> bool:
         return self[:6] == other[:6] and self.terms == other.terms
 
 
@@ -423,7 +423,7 @@ class LedgerRow(NamedTuple):
 
     References from before that level count as made at `raised_index`. `forgotten` has the log index and the time of
     the newest reference that was forgotten. `waived_index` is that of the last `waive_references`. `used_assets` have
-    had a transfer or a hold. `refusals` has each refused AnsweredTransfer, oldest first. `holds` has each open
+    had a transfer or a hold. `refusals` has each refused IdempotencyRecord, oldest first. `holds` has each open
     HoldRecord, sorted by account, and then oldest first.
     """
 
@@ -443,7 +443,7 @@ class MoneyRow(_Row):
     `assets` are in the order in which they were added, each with `came_in`: its deposits minus its withdrawals.
     `balances` has a BalanceRow for each non-zero balance, sorted by account and asset. `own_fees` are sorted by symbol
     and account. `accounts` lists those that are blocked or have a `cancel_at`, by account. `transfers` has each
-    AnsweredTransfer, sorted by account, then the oldest first. From feature level 4 on, they are in the order in which
+    IdempotencyRecord, sorted by account, then the oldest first. From feature level 4 on, they are in the order in which
     they are forgotten.
     """
 

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from random import Random
 
     from raftbook.engine import Command
-    from raftbook.engine.fix_sessions.session import Session
+    from raftbook.engine.fix_sessions.session import EngineSession
     from raftbook.engine.fix_sessions.table import Sessions
     from raftbook.vocabulary.commands import LoggedCommand
 
@@ -71,7 +71,7 @@ class SessionFlow:
     def _now_and_then(self, probability: float) -> bool:
         return self.numbers.random() < probability
 
-    def _connection(self, session: Session) -> tuple[int, int, int]:
+    def _connection(self, session: EngineSession) -> tuple[int, int, int]:
         """Its id, its connection and the next incoming number; sometimes wrong."""
         self._count += 1
         connection = max(1, session.connection - self._now_and_then(0.02))
@@ -136,7 +136,7 @@ class SessionFlow:
             *named, seen, *socket, self._now_and_then(0.2), self._now_and_then(0.4), next_outgoing, not_after
         )
 
-    def _next_outgoing(self, session: Session) -> int:
+    def _next_outgoing(self, session: EngineSession) -> int:
         """Mostly one that the last mark allows, and often at the edge."""
         lowest, limit = session.outbox.mark_number, session.outbox.limit
         if self._now_and_then(0.1):

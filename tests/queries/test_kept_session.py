@@ -2,7 +2,7 @@ import random
 
 import pytest
 
-from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.session import EngineSession
 from raftbook.engine.state.state import Adjustments
 from raftbook.queries.kept_session import KeptSession
 from raftbook.vocabulary.types import SessionType
@@ -11,7 +11,7 @@ pytestmark = pytest.mark.quick
 
 
 def test_a_search_finds_the_last_kept_report_that_contains_a_marker():
-    draw, session, marks = random.Random(1), Session(1, "alice", None, SessionType.TRADING), [b"ab", b"c"]
+    draw, session, marks = random.Random(1), EngineSession(1, "alice", None, SessionType.TRADING), [b"ab", b"c"]
     reports = draw.choices([b"b-a", b"-ab-", b"c"], [80, 1, 1], k=300)  # Joined, any two of the first kind have a mark.
     reports[150:250] = [b"-"] * 100
     for report in reports:

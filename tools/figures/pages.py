@@ -14,7 +14,7 @@ from raftbook.extras.bench import instances, participants
 from raftbook.extras.bench.kit.measurement import three_digits
 
 type Results = dict[str, Any]
-type Place = tuple[str, str]
+type FigureKey = tuple[str, str]
 """A part of a run, and one of its measurements."""
 
 RESULTS: Final = "docs/operating/figures.json"
@@ -48,27 +48,27 @@ class Figures:
 
     def __init__(self, results: Results) -> None:
         self.results = results
-        self.shown: dict[tuple[Place, str], None] = {}
+        self.shown: dict[tuple[FigureKey, str], None] = {}
 
-    def values(self, place: Place, name: str) -> list[float]:
+    def values(self, place: FigureKey, name: str) -> list[float]:
         """The figure, and then its lowest and its highest if it has a range."""
         part, measurement = place
         found: list[float] = self.results["parts"][part][measurement][name]
         return found
 
-    def plain(self, place: Place, name: str) -> str:
+    def plain(self, place: FigureKey, name: str) -> str:
         self.shown[place, name] = None
         return f"{three_digits(self.values(place, name)[0]):,.9g}{_unit(name)}"
 
-    def ranged(self, place: Place, name: str) -> str:
+    def ranged(self, place: FigureKey, name: str) -> str:
         _, low, high = (f"{three_digits(value):,.9g}" for value in self.values(place, name))
         return f"{self.plain(place, name)} ({low} to {high})"
 
-    def ratio(self, place: Place, name: str) -> str:
+    def ratio(self, place: FigureKey, name: str) -> str:
         self.shown[place, name] = None
         return "{:.2f} ({:.2f} to {:.2f})".format(*self.values(place, name))
 
-    def size(self, place: Place, name: str) -> str:
+    def size(self, place: FigureKey, name: str) -> str:
         """A number that says what was measured."""
         return f"{self.values(place, name)[0]:,.9g}"
 
@@ -208,7 +208,7 @@ def _mass_events(of: Figures) -> str:
     return _table(("mass event", "pause, as processor time of a node"), *rows)
 
 
-def _clients_title(of: Figures, place: Place) -> str:
+def _clients_title(of: Figures, place: FigureKey) -> str:
     return f"orders a second of {of.size(place, 'participants')} Python clients in one process"
 
 
@@ -281,7 +281,7 @@ def _plain_calls(of: Figures) -> list[tuple[str, str]]:
 
 
 def _readme(of: Figures) -> str:
-    def beside_etcd(place: Place, figure: str) -> str:
+    def beside_etcd(place: FigureKey, figure: str) -> str:
         return f"{of.plain(place, figure)} (etcd: {of.plain(place, f'etcd_{figure}')})"
 
     headlines = _table(

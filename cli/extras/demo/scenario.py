@@ -194,7 +194,7 @@ class OwnCheck(NamedTuple):
     signed_by: tuple[str, ...]
 
 
-class Outcome(NamedTuple):
+class DemoResult(NamedTuple):
     seconds: float
     ledger: Ledger
     failovers: list[Failover]
@@ -227,7 +227,7 @@ class Outcome(NamedTuple):
         return found
 
 
-async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) -> Outcome:
+async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) -> DemoResult:
     """Runs the demonstration in `folder`. Calls `show` about twice a second."""
     recorded = []
     if plan.data is not None:
@@ -264,7 +264,7 @@ async def run_scenario(plan: Plan, folder: Path, show: Callable[[Run], None]) ->
         show(run)
         logs = {node_id: read_log(cluster.data_folder(node_id)) for node_id in cluster.node_ids}
     check = check_logs(logs, digests, index, run.ledger)
-    return Outcome(seconds, run.ledger, run.failovers, index, digests, check, own_check, run.partition, books)
+    return DemoResult(seconds, run.ledger, run.failovers, index, digests, check, own_check, run.partition, books)
 
 
 async def _trade(plan: Plan, recorded: Sequence[Command], run: Run, instance_url: str) -> None:

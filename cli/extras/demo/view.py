@@ -16,7 +16,7 @@ from cli.display.output import error_console
 from cli.display.render import ladder, short_digest
 from cli.display.tables import Cell, Column, FittingTable, Json, facts
 lazy from cli.extras.demo.partition import Partition
-lazy from cli.extras.demo.scenario import Outcome, Run
+lazy from cli.extras.demo.scenario import DemoResult, Run
 
 LINE_INTERVAL_S: Final = 2.0
 WHY_REFUSED: Final = ", as expected: the traders are random, and also cancel filled orders"
@@ -83,12 +83,12 @@ def picture(run: Run) -> Group:
     return Group(headline, nodes, *([ladder(run.book)] if run.book is not None else []))
 
 
-def closing_view(outcome: Outcome) -> Group:
+def closing_view(outcome: DemoResult) -> Group:
     partition = [] if outcome.partition is None else [_partition_table(outcome.partition, outcome)]
     return Group(_checks_table(outcome), *partition, _books_table(outcome))
 
 
-def verdict(outcome: Outcome) -> Text:
+def verdict(outcome: DemoResult) -> Text:
     """Returns the result in one line. It is printed last, since the tables are taller than most terminals."""
     check = outcome.check
     return Text.assemble(
@@ -98,7 +98,7 @@ def verdict(outcome: Outcome) -> Text:
     )
 
 
-def _partition_table(partition: Partition, outcome: Outcome) -> Table:
+def _partition_table(partition: Partition, outcome: DemoResult) -> Table:
     lone = partition.cut_off
     rows: dict[str, Cell] = {
         "cut": f"leader {lone} lost its links to the other nodes for {partition.seconds} s",
@@ -112,7 +112,7 @@ def _partition_table(partition: Partition, outcome: Outcome) -> Table:
     return facts("the partition", rows)
 
 
-def _books_table(outcome: Outcome) -> FittingTable:
+def _books_table(outcome: DemoResult) -> FittingTable:
     """Returns a table with the best price levels of all books side by side, highest price first."""
     rows: dict[tuple[Decimal, str], dict[str, Cell]] = {}
     for name, book in outcome.books.items():
@@ -124,7 +124,7 @@ def _books_table(outcome: Outcome) -> FittingTable:
     return FittingTable(title, columns, (rows[place] for place in sorted(rows)))
 
 
-def _checks_table(outcome: Outcome) -> Table:
+def _checks_table(outcome: DemoResult) -> Table:
     check, ledger, own = outcome.check, outcome.ledger, outcome.own_check
     rows: dict[str, Cell] = {
         "orders": f"{check.orders:,}",
@@ -153,7 +153,7 @@ def _money_words(asset: Json) -> Cell:
     return words, "" if found == deposited else "bold red"
 
 
-def closing_json(outcome: Outcome) -> dict[str, Any]:
+def closing_json(outcome: DemoResult) -> dict[str, Any]:
     check, ledger = outcome.check._asdict(), outcome.ledger
     del check["problems"]  # `outcome.problems`, added below, includes these and others.
     return {

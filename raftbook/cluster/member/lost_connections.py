@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftbook.cluster.intake import node_of
-from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.session import EngineSession
 from raftbook.vocabulary.commands import SessionLogoff
 
 SILENT_REPORTS: Final = 20
@@ -35,7 +35,7 @@ class LostConnections:
         """Reset the counts of missed reports. Call it instead of `logoffs` while the member is not the leader."""
         self._missed.clear()
 
-    def logoffs(self, sessions: Iterable[Session]) -> list[SessionLogoff]:
+    def logoffs(self, sessions: Iterable[EngineSession]) -> list[SessionLogoff]:
         """Return logoffs for the FIX sessions of restarted or silent nodes. O(sessions).
 
         Call it each time the leader sends its status report.

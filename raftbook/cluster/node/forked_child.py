@@ -33,7 +33,7 @@ _LENGTH_BYTES: Final = 4
 _READ_BYTES: Final = 1 << 16
 
 
-class Outcome:
+class FailureCause:
     """Carries the cause of a child's failure to its parent, in shared memory. Make it before the fork."""
 
     def __init__(self) -> None:
@@ -71,7 +71,7 @@ Encode = Callable[[], Callable[[], object]]
 Fork = Callable[[Iterable[Encode]], Child]
 
 
-class ForkedWriter(Outcome):
+class ForkedWriter(FailureCause):
     """A forked Child that encodes and writes `files`, one at a time. Raises StorageError if the fork fails."""
 
     def __init__(self, files: Iterable[Encode]) -> None:
@@ -86,7 +86,7 @@ class ForkedWriter(Outcome):
         os.kill(self.process_id, signal.SIGKILL)
 
 
-class WriterInPlace(Outcome):
+class WriterInPlace(FailureCause):
     """Stands in for a child process on a system without fork. Its constructor does the work, and blocks the loop."""
 
     def __init__(self, files: Iterable[Encode]) -> None:
@@ -191,7 +191,7 @@ async def written_by_child(pieces: Iterable[bytes]) -> list[bytes]:
 
     Raises NotReadyError if the child fails or stays silent, and StorageError if the fork fails.
     """
-    outcome, ended, status = Outcome(), 0, 0
+    outcome, ended, status = FailureCause(), 0, 0
     reading, writing = os.pipe()
     try:
         try:

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from raftbook.engine.book.account import Account
     from raftbook.engine.book.order import Order
-    from raftbook.engine.book.terms import Terms
+    from raftbook.engine.book.terms import OrderTerms
     from raftbook.vocabulary.snapshot_rows import PlainValue
 
 KEPT_IN_ALL: Final = 50
@@ -53,7 +53,7 @@ def former_name(client_order_id: bytes, order_id: int) -> bytes:
     return client_order_id + b"\xff%d" % order_id
 
 
-def row_of_closed(fields: list[PlainValue], entered: Terms | None) -> list[PlainValue]:
+def row_of_closed(fields: list[PlainValue], entered: OrderTerms | None) -> list[PlainValue]:
     """Convert a closed order's OrderState fields to those of an OrderRow, in place.
 
     OrderState has the displayed quantity where OrderRow has the hidden quantity. Both are 0 in a closed order.
@@ -149,7 +149,7 @@ class ClosedOrders:
         assert kept > 0, "an order must outlive the command that closes it"
         self.kept = kept
         self.by_account: dict[str, SteadyDict[bytes, bytes]] = {}
-        self.entered_terms: dict[int, Terms] = {}
+        self.entered_terms: dict[int, OrderTerms] = {}
         self.is_shared = False
         """Whether the accounts share one queue: from feature level 2 on."""
         self.has_table = False

@@ -11,8 +11,8 @@ from librt.strings import BytesWriter, write_i16_be, write_i32_be
 from raftbook.engine.book.terms import (
     HEAD,
     OrderRequest,
+    OrderTerms,
     Tail,
-    Terms,
     entered_in,
     has_tail,
     number_in,
@@ -107,7 +107,9 @@ class Order:
         "time_in_force",
     )
 
-    def __init__(self, order_id: i64, account: Account, request: OrderRequest, listing: Listing, terms: Terms) -> None:
+    def __init__(
+        self, order_id: i64, account: Account, request: OrderRequest, listing: Listing, terms: OrderTerms
+    ) -> None:
         """Create a new order from a request and its validated terms."""
         self.order_id = order_id
         self.client_order_id = request.client_order_id
@@ -256,17 +258,17 @@ class Order:
             and entered_in(request.tail) == entered_in(self.tail)
         )
 
-    def terms(self) -> Terms:
-        return Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
+    def terms(self) -> OrderTerms:
+        return OrderTerms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
 
-    def entered_terms(self) -> Terms:
+    def entered_terms(self) -> OrderTerms:
         """The order's terms as first submitted, before any change.
 
         They are used to recognize a duplicate submission.
         """
         return self.terms() if self.entered is None else self.entered
 
-    def keep_entered_terms(self) -> Terms:
+    def keep_entered_terms(self) -> OrderTerms:
         """Save the original terms, unless they are saved already, and return them. Call it before any term changes."""
         if self.entered is None:
             self.entered = self.terms()

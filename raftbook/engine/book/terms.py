@@ -89,7 +89,7 @@ def entered_in(tail: Tail | None) -> list[PlainValue]:
 
 @final
 @mypyc_attr(acyclic=True)
-class Terms:
+class OrderTerms:
     """An order's prices, quantities and expiry. `expire_time` is log time in ns.
 
     If the order was entered with `spend` (in units of the quote asset), `quantity` is computed from that. If the engine
@@ -120,15 +120,17 @@ class Terms:
         self.display_quantity = display_quantity
         self.expire_time = expire_time
         self.spend: i64 = NONE
-        self.entered: Terms | None = None
+        self.entered: OrderTerms | None = None
         self.cut_short: Reason | None = None
         self.lowered_from: i64 = NONE
         self.replaces: bytes | None = None
 
-    def keep_as_entered(self) -> Terms:
+    def keep_as_entered(self) -> OrderTerms:
         """Save a copy of these terms as `entered`, once, and return it. Call it before the engine sets a term."""
         if self.entered is None:
-            self.entered = Terms(self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time)
+            self.entered = OrderTerms(
+                self.price, self.quantity, self.stop_price, self.display_quantity, self.expire_time
+            )
             self.entered.spend = self.spend
         return self.entered
 
@@ -143,7 +145,7 @@ class Terms:
         ]
         return values + without_unset([or_none(self.spend), or_none(self.lowered_from), self.replaces], 0)
 
-    def differs_in_quantity_alone(self, other: Terms) -> bool:
+    def differs_in_quantity_alone(self, other: OrderTerms) -> bool:
         """Whether the terms are equal, ignoring the quantity."""
         return (
             self.price == other.price
@@ -178,8 +180,8 @@ class OrderRequest:
         self.tail: Tail | None = None
 
 
-def terms_of(row: OrderRow | TermsRow) -> Terms:
-    terms = Terms(
+def terms_of(row: OrderRow | TermsRow) -> OrderTerms:
+    terms = OrderTerms(
         _or_missing(row.price),
         _or_missing(row.quantity),
         _or_missing(row.stop_price),

@@ -10,7 +10,7 @@ from raftbook.vocabulary.types import MOST_SESSIONS, MOST_SESSIONS_OF_ACCOUNT, S
 from raftbook.vocabulary.yielding import let_others_run
 
 if TYPE_CHECKING:
-    from raftbook.engine.fix_sessions.session import Session
+    from raftbook.engine.fix_sessions.session import EngineSession
     from raftbook.engine.fix_sessions.table import Sessions
     from raftbook.engine.state.state import State
 
@@ -21,7 +21,7 @@ def check_sessions(state: State, sessions: Sessions) -> None:
     _require(sessions.last_id == 0 or state.feature_level >= SESSIONS_LEVEL, "sessions need their feature level")
     _require(len(everyone) <= MOST_SESSIONS, "the number of sessions is limited")
     _require((state.writer.observer is sessions) == bool(everyone), "sessions hear of events while there are any")
-    by_account: dict[str, list[Session]] = {}
+    by_account: dict[str, list[EngineSession]] = {}
     for session_id, session in sessions.by_id.items():
         _require(session_id == session.session_id <= sessions.last_id, "a session has an id that was given out")
         by_account.setdefault(session.account, []).append(session)
@@ -52,7 +52,7 @@ def _require(condition: bool, invariant: str) -> None:
         raise AssertionError(f"broken invariant: {invariant}")
 
 
-def _check_connection(state: State, session: Session) -> None:
+def _check_connection(state: State, session: EngineSession) -> None:
     is_connected = session.connected_at is not None
     _require(is_connected == (session.ticket is not None), "a connection has a node and a socket")
     has_terms = session.cancel_on_disconnect or session.outbox.sends_reports
@@ -62,7 +62,7 @@ def _check_connection(state: State, session: Session) -> None:
     _require((session.idle_since or 0) <= state.writer.time, "a session is idle since a time in the past")
 
 
-def _check_reports(state: State, session: Session) -> None:
+def _check_reports(state: State, session: EngineSession) -> None:
     outbox = session.outbox
     _require(outbox.first >= 1, "an outbox has the latest reports")
     previous = (0, 0)
@@ -81,7 +81,7 @@ def _check_reports(state: State, session: Session) -> None:
         previous = place
 
 
-def _check_marks(session: Session) -> None:
+def _check_marks(session: EngineSession) -> None:
     outbox = session.outbox
     next_number, next_report = outbox.lost_below, 0
     for number, report, count in outbox.spans:
@@ -95,7 +95,7 @@ def _check_marks(session: Session) -> None:
     _require(outbox.mark_report <= outbox.end, "only reports that exist have a number")
 
 
-def _check_names(state: State, session: Session) -> None:
+def _check_names(state: State, session: EngineSession) -> None:
     _require(not session.is_drop_copy or not session.names, "a drop copy has no orders")
     expected: dict[str, int] = {}
     name_count = live_count = 0

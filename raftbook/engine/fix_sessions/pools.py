@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, final
 from raftbook.vocabulary.types import SECOND_NS
 
 if TYPE_CHECKING:
-    from raftbook.engine.fix_sessions.session import Session
+    from raftbook.engine.fix_sessions.session import EngineSession
 
 READ_AFTER_NS: Final = 600 * SECOND_NS
 """A sent report of this age has probably been read, unless its client was cut off."""
@@ -40,7 +40,7 @@ class ReportPools:
     def most_in_all(self) -> int:
         return self.most_unsent + self.most_waiting + self.most_spare + self.batch
 
-    def loser(self, sessions: dict[int, Session], time: int) -> Session | None:
+    def loser(self, sessions: dict[int, EngineSession], time: int) -> EngineSession | None:
         """Returns the session that must drop its oldest reports next, or None if all reports fit. O(sessions)."""
         unsent, waiting, spare = _Largest(), _Largest(), _Largest()
         for session in sessions.values():
@@ -60,7 +60,7 @@ class ReportPools:
                 return session
         return spare.session
 
-    def _has_old_reports(self, session: Session, time: int) -> bool:
+    def _has_old_reports(self, session: EngineSession, time: int) -> bool:
         outbox = session.outbox
         if outbox.count - outbox.owed_count < 2 * self.batch:
             return False
@@ -77,9 +77,9 @@ class _Largest:
     def __init__(self) -> None:
         self.total = 0
         self.count = 0
-        self.session: Session | None = None
+        self.session: EngineSession | None = None
 
-    def add(self, session: Session, count: int) -> None:
+    def add(self, session: EngineSession, count: int) -> None:
         self.total += count
         if count > self.count:
             self.count = count

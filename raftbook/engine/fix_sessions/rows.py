@@ -4,7 +4,7 @@
 from typing import TYPE_CHECKING
 
 from raftbook.engine.book.order import Order
-from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.session import EngineSession
 from raftbook.vocabulary.snapshot_rows import SessionRow, plain, read_row, write_row
 from raftbook.vocabulary.yielding import let_others_run
 
@@ -19,7 +19,7 @@ def rows_of_sessions(sessions: Sessions, level: int) -> list[PlainValue]:
     return [_row_of(session, level) for session in sessions.by_id.values()]
 
 
-def _row_of(session: Session, level: int) -> list[PlainValue]:
+def _row_of(session: EngineSession, level: int) -> list[PlainValue]:
     outbox = session.outbox
     reports: list[PlainValue] = [*outbox.all_reports()]
     row: list[PlainValue] = [
@@ -49,9 +49,9 @@ def restore_sessions(state: State, sessions: Sessions, last_id: int, rows: list[
     sessions.find_forget_time()
 
 
-def _session_of(state: State, row: SessionRow) -> Session:
+def _session_of(state: State, row: SessionRow) -> EngineSession:
     record = row.record
-    session = Session(record.session_id, record.account, record.suffix, record.session_type)
+    session = EngineSession(record.session_id, record.account, record.suffix, record.session_type)
     session.connection = record.connection
     session.connected_at = record.connected_at
     session.ticket = record.ticket

@@ -23,7 +23,7 @@ class Risks(NamedTuple):
 
 
 @final
-class Session:
+class EngineSession:
     """One FIX session. SessionRecord describes most attributes. Only the engine changes them.
 
     An order's *name* is the id by which the client refers to it; a cancel or replace changes the name. `names` maps

@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from mypy_extensions import i64
 
     from raftbook.engine.fix_sessions.request import RequestOfSession
-    from raftbook.engine.fix_sessions.session import Session
+    from raftbook.engine.fix_sessions.session import EngineSession
     from raftbook.engine.fix_sessions.table import Sessions
     from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
@@ -89,7 +89,7 @@ def execute_for_session(state: State, sessions: Sessions, raw: bytes, begin: i64
     return None
 
 
-def _connected(state: State, sessions: Sessions, session_id: int, connection: int) -> Session | None:
+def _connected(state: State, sessions: Sessions, session_id: int, connection: int) -> EngineSession | None:
     """Returns the session, or rejects the command and returns None if it is unknown or the connection is stale."""
     session = sessions.by_id.get(session_id)
     if session is None:
@@ -121,7 +121,7 @@ def _reject(state: State, reason: Reason) -> None:
     state.writer.changed(SESSION_REJECTED, reason)
 
 
-def _tell(state: State, session: Session, kind: int) -> None:
+def _tell(state: State, session: EngineSession, kind: int) -> None:
     state.writer.changed(kind, session.record())
 
 
@@ -157,7 +157,7 @@ def _logon(state: State, sessions: Sessions, command: SessionLogon) -> None:
 
 
 def _refusal_of_logon(
-    state: State, sessions: Sessions, session: Session | None, command: SessionLogon
+    state: State, sessions: Sessions, session: EngineSession | None, command: SessionLogon
 ) -> Reason | None:
     if state.is_late(command.not_after):
         return Reason.SUBMISSION_EXPIRED
@@ -173,7 +173,7 @@ def _refusal_of_logon(
     return Reason.WRONG_NUMBER if session.awaits_reset and not command.resets else None
 
 
-def _mark(state: State, sessions: Sessions, session: Session, command: SessionMark) -> None:
+def _mark(state: State, sessions: Sessions, session: EngineSession, command: SessionMark) -> None:
     if not session.outbox.allows(command.next_outgoing):
         _reject(state, Reason.WRONG_NUMBER)
         return
@@ -183,7 +183,7 @@ def _mark(state: State, sessions: Sessions, session: Session, command: SessionMa
     _tell(state, session, SESSION_CHANGED)
 
 
-def _logoff(state: State, sessions: Sessions, session: Session, command: SessionLogoff) -> None:
+def _logoff(state: State, sessions: Sessions, session: EngineSession, command: SessionLogoff) -> None:
     if command.next_outgoing is not None and not session.outbox.allows(command.next_outgoing):
         _reject(state, Reason.WRONG_NUMBER)
         return
@@ -215,7 +215,7 @@ def _control(state: State, sessions: Sessions, command: SessionControl) -> None:
 
 
 def _end_connection(
-    state: State, sessions: Sessions, session: Session, next_outgoing: int | None, is_orderly: bool
+    state: State, sessions: Sessions, session: EngineSession, next_outgoing: int | None, is_orderly: bool
 ) -> None:
     """Ends the session's connection.
 
@@ -233,7 +233,7 @@ def _end_connection(
     sessions.note_idleness(state.writer, session)
 
 
-def _forget(state: State, sessions: Sessions, session: Session) -> None:
+def _forget(state: State, sessions: Sessions, session: EngineSession) -> None:
     sessions.remove(state, session)
     _tell(state, session, SESSION_FORGOTTEN)
 
@@ -260,7 +260,9 @@ def _request(state: State, sessions: Sessions, command: RequestOfSession) -> Ord
     return named
 
 
-def _carry_out(state: State, sessions: Sessions, session: Session, command: RequestOfSession) -> Order | bytes | None:
+def _carry_out(
+    state: State, sessions: Sessions, session: EngineSession, command: RequestOfSession
+) -> Order | bytes | None:
     request = state.request
     try:
         number = request.read(command.raw, command.begin, command.end, None)
@@ -291,7 +293,7 @@ def _carry_out(state: State, sessions: Sessions, session: Session, command: Requ
     return None
 
 
-def _may_act_for(session: Session, account: str) -> bool:
+def _may_act_for(session: EngineSession, account: str) -> bool:
     return account == session.account and not session.is_drop_copy
 
 
@@ -300,7 +302,7 @@ def _refuse_malformed(state: State, fault: Malformed) -> None:
     state.writer.refused(COMMAND_REJECTED, state.request, Reason.MALFORMED, fault.detail, None, None)
 
 
-def _other_order(state: State, session: Session, new: EngineRequest) -> int:
+def _other_order(state: State, session: EngineSession, new: EngineRequest) -> int:
     """Returns the id of another order of the session whose name is the new order's client order id, or NONE.
 
     If that name is also the other order's client order id, it returns NONE too: the usual duplicate check (rule 12)
@@ -313,7 +315,7 @@ def _other_order(state: State, session: Session, new: EngineRequest) -> int:
     return NONE if known is not None and known.order_id == order_id else order_id
 
 
-def _new_order(state: State, session: Session, request: EngineRequest) -> Order | bytes | None:
+def _new_order(state: State, session: EngineSession, request: EngineRequest) -> Order | bytes | None:
     order_id = _other_order(state, session, request)
     if order_id == NONE:
         return new_order(state, request)
@@ -322,7 +324,7 @@ def _new_order(state: State, session: Session, request: EngineRequest) -> Order 
     return other
 
 
-def _new_list(state: State, session: Session, command: NewList) -> bytes:
+def _new_list(state: State, session: EngineSession, command: NewList) -> bytes:
     for new in requests_of(state, command):
         order_id = _other_order(state, session, new)
         if order_id != NONE:
@@ -336,7 +338,7 @@ def _new_list(state: State, session: Session, command: NewList) -> bytes:
 
 
 def _change_order(
-    state: State, sessions: Sessions, session: Session, command: RequestOfSession, is_cancel: bool
+    state: State, sessions: Sessions, session: EngineSession, command: RequestOfSession, is_cancel: bool
 ) -> Order | bytes | None:
     request = state.request
     kind = CANCEL_REJECTED if is_cancel else REPLACE_REJECTED
@@ -355,7 +357,7 @@ def _change_order(
     return cancel_order(state, request) if is_cancel else replace_order(state, request)
 
 
-def _named_order(state: State, session: Session, request: EngineRequest) -> Order | bytes | None:
+def _named_order(state: State, session: EngineSession, request: EngineRequest) -> Order | bytes | None:
     """The session's order that a cancel or replace names: by its id, its current name or its first name."""
     name = request.client_order_id.decode()
     order_id: int = request.order_id

@@ -11,7 +11,7 @@ from librt.strings import BytesWriter
 
 from raftbook.engine.fix_sessions.pools import READ_AFTER_NS, ReportPools
 from raftbook.engine.fix_sessions.request import RequestOfSession
-from raftbook.engine.fix_sessions.session import Session
+from raftbook.engine.fix_sessions.session import EngineSession
 from raftbook.engine.state.event_writer import Observer, write_fee_of, write_order
 from raftbook.vocabulary.codes import (
     FILL_CORRECTED,
@@ -53,19 +53,19 @@ _FIELDS_OF_FILL: Final = 7
 _ICEBERG_REFRESH: Final = Reason.ICEBERG_REFRESH
 
 
-def forget_time(session: Session) -> int | None:
+def forget_time(session: EngineSession) -> int | None:
     """The log time at which the session is forgotten if it stays idle."""
     return None if session.idle_since is None else min(session.idle_since + SESSIONS_KEPT_NS, MAX_INTEGER)
 
 
-def _has_room(sessions: list[Session], most: int, session_type: SessionType) -> bool:
+def _has_room(sessions: list[EngineSession], most: int, session_type: SessionType) -> bool:
     """Whether another session fits. Drop copies get at most half the slots, so read-only keys cannot block traders."""
     if session_type is SessionType.DROP_COPY and sum([one.is_drop_copy for one in sessions]) >= most // 2:
         return False
     return len(sessions) < most
 
 
-def _has_nothing_to_lose(session: Session, time: int) -> bool:
+def _has_nothing_to_lose(session: EngineSession, time: int) -> bool:
     """Whether the session is idle, and its client has had all reports and enough time to request a resend."""
     since, outbox = session.idle_since, session.outbox
     if since is None or outbox.owed_count > 0:
@@ -104,8 +104,8 @@ class Sessions(Observer):
     )
 
     def __init__(self) -> None:
-        self.by_id: dict[int, Session] = {}
-        self.by_account: dict[str, list[Session]] = {}
+        self.by_id: dict[int, EngineSession] = {}
+        self.by_account: dict[str, list[EngineSession]] = {}
         self.last_id = 0
         self.forget_at: int | None = None
         self.report_count = 0
@@ -116,7 +116,7 @@ class Sessions(Observer):
         """Each session's equal share of the pool of spare reports."""
         # The request that is being executed.
         self.request = RequestOfSession()
-        self.asker: Session | None = None
+        self.asker: EngineSession | None = None
         """The session that sent the request. It owns the new orders, and gets the answers."""
         self.to_rename: int = NONE
         """The id of the order that takes the request's name at its next event."""
@@ -125,11 +125,11 @@ class Sessions(Observer):
 
     # Read-only methods that answer queries about sessions.
 
-    def get(self, session_id: int) -> Session | None:
+    def get(self, session_id: int) -> EngineSession | None:
         """Returns the session, or None. Keep the id, not the object: loading a snapshot replaces all objects. O(1)."""
         return self.by_id.get(session_id)
 
-    def find(self, account: str, suffix: str | None, session_type: SessionType) -> Session | None:
+    def find(self, account: str, suffix: str | None, session_type: SessionType) -> EngineSession | None:
         """The session that a logon names. O(sessions of the account)."""
         for session in self.by_account.get(account, []):
             if session.suffix == suffix and session.session_type == session_type:
@@ -145,7 +145,7 @@ class Sessions(Observer):
         """Whether a logon may create a session of this account and type, evicting one if needed. O(sessions)."""
         return self.has_room_for(account, session_type) or self.giving_way_to(account, session_type, time) is not None
 
-    def giving_way_to(self, account: str, session_type: SessionType, time: int) -> Session | None:
+    def giving_way_to(self, account: str, session_type: SessionType, time: int) -> EngineSession | None:
         """Returns the idle session to evict for a new one, or None if none may be evicted. O(sessions).
 
         Sessions that never had a report are evicted first, newest first. So a flood of logons evicts the sessions that
@@ -155,7 +155,7 @@ class Sessions(Observer):
             return None
         of_account = self.by_account.get(account, [])
         account_has_room = _has_room(of_account, MOST_SESSIONS_OF_ACCOUNT, session_type)
-        found: Session | None = None
+        found: EngineSession | None = None
         for session in [*self.by_id.values()] if account_has_room else of_account:
             may_go = _has_nothing_to_lose(session, time) and (
                 session.is_drop_copy or session_type is SessionType.TRADING
@@ -187,7 +187,7 @@ class Sessions(Observer):
 
     # Adding and removing sessions.
 
-    def add(self, state: State, session: Session) -> None:
+    def add(self, state: State, session: EngineSession) -> None:
         """Adds a session. O(1). At feature level 4, O(sessions + reports that the other sessions must drop)."""
         self.by_id[session.session_id] = session
         self.by_account.setdefault(session.account, []).append(session)
@@ -198,13 +198,13 @@ class Sessions(Observer):
                 if other.outbox.count > self.share:
                     self._keep_at_most(other, self.share)
 
-    def create(self, state: State, account: str, suffix: str | None, session_type: SessionType) -> Session:
+    def create(self, state: State, account: str, suffix: str | None, session_type: SessionType) -> EngineSession:
         self.last_id += 1
-        session = Session(self.last_id, account, suffix, session_type)
+        session = EngineSession(self.last_id, account, suffix, session_type)
         self.add(state, session)
         return session
 
-    def remove(self, state: State, session: Session) -> None:
+    def remove(self, state: State, session: EngineSession) -> None:
         """Removes a session. Its live orders then belong to no session. Call `find_forget_time` afterwards."""
         del self.by_id[session.session_id]
         self.by_account[session.account].remove(session)
@@ -220,7 +220,7 @@ class Sessions(Observer):
         self.has_pools = state.feature_level >= REPORT_POOLS_LEVEL
         self.share = max(1, min(self.pools.spare_of_one, self.pools.most_spare // max(1, len(self.by_id))))
 
-    def note_idleness(self, writer: EventWriter, session: Session) -> None:
+    def note_idleness(self, writer: EventWriter, session: EngineSession) -> None:
         """Updates `idle_since`. Call this when the session connects, disconnects or loses an order.
 
         O(1), but O(sessions) for a logon.
@@ -285,7 +285,9 @@ class Sessions(Observer):
             write_fee_of(out, order, is_maker)
             self._deliver_to_all(writer, receivers)
 
-    def _begin_about(self, writer: EventWriter, kind: int, order: Order, field_count: int) -> list[Session] | None:
+    def _begin_about(
+        self, writer: EventWriter, kind: int, order: Order, field_count: int
+    ) -> list[EngineSession] | None:
         """Starts a report about the order, and writes the fields up to the order's name.
 
         Returns the receivers: the order's session and the account's drop copies. Returns None if there are none.
@@ -294,7 +296,7 @@ class Sessions(Observer):
         if of_account is None:
             return None
         order_id: int = order.order_id
-        owner: Session | None = None
+        owner: EngineSession | None = None
         receivers = []
         for session in of_account:
             if session.is_drop_copy:
@@ -369,7 +371,7 @@ class Sessions(Observer):
             if session.is_drop_copy or session in owners:
                 self._deliver(writer, session, report)
 
-    def add_note(self, writer: EventWriter, session: Session, note: str) -> None:
+    def add_note(self, writer: EventWriter, session: EngineSession, note: str) -> None:
         """Adds the report of a request that a node refused.
 
         Call this before writing the `session_changed` event, because that event's report count must include the report.
@@ -401,12 +403,12 @@ class Sessions(Observer):
             write_order(out, order)
         return out
 
-    def _deliver_to_all(self, writer: EventWriter, receivers: list[Session]) -> None:
+    def _deliver_to_all(self, writer: EventWriter, receivers: list[EngineSession]) -> None:
         report = self._out.getvalue()
         for session in receivers:
             self._deliver(writer, session, report)
 
-    def _deliver(self, writer: EventWriter, session: Session, report: bytes) -> None:
+    def _deliver(self, writer: EventWriter, session: EngineSession, report: bytes) -> None:
         """Adds the report to the session's outbox. O(1), plus O(sessions) once per batch of reports."""
         session.outbox.add(report)
         self.report_count += 1
@@ -424,6 +426,6 @@ class Sessions(Observer):
                 return
             self._keep_at_most(loser, loser.outbox.count - self.pools.batch)
 
-    def _keep_at_most(self, session: Session, most_reports: int) -> None:
+    def _keep_at_most(self, session: EngineSession, most_reports: int) -> None:
         self.report_count -= session.outbox.count - most_reports
         session.keep_at_most(most_reports)

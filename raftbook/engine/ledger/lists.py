@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import TransferList
     from raftbook.vocabulary.records import HoldRecord, Leg
-    from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+    from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 
 _PAYMENTS: Final = {LegType(op): op for op in TransferType}
 
@@ -155,7 +155,7 @@ def _earlier_steps(state: State, legs: tuple[Leg, ...]) -> list[_Step] | None:
 
 
 def _conclude(
-    state: State, command: TransferList, asked: AnsweredTransfer, steps: list[_Step], *, is_duplicate: bool
+    state: State, command: TransferList, asked: IdempotencyRecord, steps: list[_Step], *, is_duplicate: bool
 ) -> None:
     """Changes the holds, and writes the events."""
     writer, is_plain = state.writer, len(steps) > 0

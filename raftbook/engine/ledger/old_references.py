@@ -7,7 +7,7 @@ from raftbook.vocabulary.types import TRANSFERS_KEPT_NS
 
 if TYPE_CHECKING:
     from raftbook.engine.state.state import State
-    from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+    from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 
 TABLE_IS_FULL: Final = (
     "the exchange remembers as many references as it can, and none is older than 30 days; nothing was moved. Send the "
@@ -16,7 +16,7 @@ TABLE_IS_FULL: Final = (
 OTHER_TERMS: Final = "the account has used the reference for another transfer; use a reference of its own for each"
 
 
-def forget_old_of_account(state: State, asked: AnsweredTransfer) -> None:
+def forget_old_of_account(state: State, asked: IdempotencyRecord) -> None:
     """At level 3, each account keeps its own latest references."""
     state.references.forget_old(asked.account, asked.time, state.registry.closed.kept)
 

@@ -19,7 +19,7 @@ from raftbook.engine.ledger.old_references import (
 from raftbook.vocabulary.codes import REFERENCES_WAIVED
 from raftbook.vocabulary.commands import MoneyCommand, WaiveReferences
 from raftbook.vocabulary.references import terms_of_transfer
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 from raftbook.vocabulary.types import (
     ESCROW_LEVEL,
     LEDGER_LEVEL,
@@ -66,7 +66,7 @@ NEW: Final = Finding.NEW
 DUPLICATE: Final = Finding.DUPLICATE
 
 
-def look_up(state: State, command: MoneyCommand, asked: AnsweredTransfer) -> Finding:
+def look_up(state: State, command: MoneyCommand, asked: IdempotencyRecord) -> Finding:
     """Looks up the reference and the terms in `asked`. O(1).
 
     The caller runs a NEW command, and then calls `accept` or `refuse_new`. It writes the events of a DUPLICATE again.
@@ -89,7 +89,7 @@ def look_up(state: State, command: MoneyCommand, asked: AnsweredTransfer) -> Fin
     return NEW if takes_new(state, command.searched_index or 0, asked.time) else Finding.NO_ROOM
 
 
-def refuse_used(state: State, finding: Finding, asked: AnsweredTransfer) -> None:
+def refuse_used(state: State, finding: Finding, asked: IdempotencyRecord) -> None:
     """Refuses a command that is not new.
 
     A DUPLICATE comes here if no such command can have been accepted, since the log may hold any result of a search.
@@ -112,7 +112,7 @@ def refuse_used(state: State, finding: Finding, asked: AnsweredTransfer) -> None
         state.writer.refused_again(state.refusal, state.request, known.reason, detail, None)
 
 
-def refuse_new(state: State, asked: AnsweredTransfer, refusal: Refusal) -> None:
+def refuse_new(state: State, asked: IdempotencyRecord, refusal: Refusal) -> None:
     """Refuses a new command, and remembers that, so that no copy of it runs later."""
     table, row = state.references, asked._replace(reason=refusal.reason, detail=refusal.detail)
     if state.feature_level < LEDGER_LEVEL:
@@ -128,7 +128,7 @@ def refuse_new(state: State, asked: AnsweredTransfer, refusal: Refusal) -> None:
     state.refuse(refusal.reason, refusal.detail)
 
 
-def accept(state: State, command: MoneyCommand, asked: AnsweredTransfer) -> None:
+def accept(state: State, command: MoneyCommand, asked: IdempotencyRecord) -> None:
     """Remembers the reference of a payment that has run."""
     state.references.remember(asked)
     forget_covered(state, command)
@@ -147,7 +147,7 @@ def forget_covered(state: State, command: MoneyCommand) -> None:
             table.forget_oldest()
 
 
-def terms_of(row: AnsweredTransfer) -> int:
+def terms_of(row: IdempotencyRecord) -> int:
     if row.op is None or row.asset is None or row.amount is None:
         return row.terms or 0
     return terms_of_transfer(row.op, row.asset, Number(row.amount[0], row.amount[1]), row.to_account)

@@ -9,7 +9,7 @@ from raftbook.engine.ledger.funds import TOO_MUCH, amount_text, units_of
 from raftbook.engine.ledger.references import DUPLICATE, NEW, accept, look_up, refuse_new, refuse_used
 from raftbook.vocabulary.codes import TRANSFERRED
 from raftbook.vocabulary.commands import Deposit, Transfer, Withdraw
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 from raftbook.vocabulary.types import (
     DEBTS_LEVEL,
     LEDGER_LEVEL,
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _DEPOSIT: Final = TransferType.DEPOSIT
 _WITHDRAW: Final = TransferType.WITHDRAW
 _TYPES: Final = {Deposit: _DEPOSIT, Withdraw: _WITHDRAW, Transfer: TransferType.TRANSFER}
-_new_tuple: Final[Callable[..., AnsweredTransfer]] = tuple.__new__
+_new_tuple: Final[Callable[..., IdempotencyRecord]] = tuple.__new__
 """Makes a named tuple several times as fast as its class does."""
 _BLOCKED: Final = Refusal(Reason.ACCOUNT_BLOCKED, "no money leaves a blocked account; an operator can unblock it")
 
@@ -38,7 +38,7 @@ def transfer(state: State, command: Deposit | Withdraw | Transfer) -> None:
     log_index = writer.log_index if state.feature_level >= LEDGER_LEVEL else None
     op = _TYPES[type(command)]
     terms = command.account, command.reference, op, command.asset, amount, to_account
-    asked = _new_tuple(AnsweredTransfer, (*terms, writer.time, None, None, log_index, None, None))
+    asked = _new_tuple(IdempotencyRecord, (*terms, writer.time, None, None, log_index, None, None))
     finding = look_up(state, command, asked)
     if finding is not NEW and finding is not DUPLICATE:
         refuse_used(state, finding, asked)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from librt.strings import BytesWriter
 
 from raftbook.engine.book.order import Order, OrderList, later_peaks
-from raftbook.engine.book.terms import Terms, tail_with
+from raftbook.engine.book.terms import OrderTerms, tail_with
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.orders.order_commands import (
@@ -157,7 +157,7 @@ def judge_list(state: State, command: NewList, requests: list[EngineRequest]) ->
             request.implied_quantity = book.listing.quantity_of_exits(first.side, first.terms.quantity, fees)
             request.reference_price = NONE if request.is_legacy else reference_price(first.terms, book)
         terms = judge_order(state, request)
-        if not isinstance(terms, Terms):
+        if not isinstance(terms, OrderTerms):
             return _of_order(request, terms)
     if command.list_type != ListType.OTO and requests[-2].terms.quantity != requests[-1].terms.quantity:
         return Refusal(Reason.INVALID_ORDER, _UNEQUAL_PAIR)

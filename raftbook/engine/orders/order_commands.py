@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.order import Order, later_peaks
 from raftbook.engine.book.refused_orders import content_of, id_of
-from raftbook.engine.book.terms import Terms, number_in
+from raftbook.engine.book.terms import OrderTerms, number_in
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.trading.endings import end_order
 from raftbook.engine.trading.mass_endings import cancel_groups
@@ -101,7 +101,7 @@ def new_order(state: State, request: EngineRequest) -> Order | None:
     terms = judge_order(state, request)
     if registry.looks != looks_before:
         registry.limits.use(request.account, registry.looks - looks_before, writer.time)
-    if not isinstance(terms, Terms):
+    if not isinstance(terms, OrderTerms):
         refuse(state, ORDER_REJECTED, terms, request, None)
         return None
     book = request.book
@@ -128,7 +128,7 @@ def order_of_same_generation(state: State, request: EngineRequest) -> Order | No
     return None if number_in(request.tail, "generation") > number_in(order.tail, "generation") else order
 
 
-def judge_order(state: State, request: EngineRequest) -> Terms | Refusal:
+def judge_order(state: State, request: EngineRequest) -> OrderTerms | Refusal:
     """Runs the checks from step 2 on (see the top of this file). Returns the order's terms, or a refusal."""
     book = request.book
     if request.is_late(state.writer.time):
@@ -146,14 +146,14 @@ def judge_order(state: State, request: EngineRequest) -> Terms | Refusal:
     return judge_new_order(request, book, state.registry, state.writer.time)
 
 
-def _judge_within_limits(state: State, request: EngineRequest, book: OrderBook) -> Terms | Refusal:
+def _judge_within_limits(state: State, request: EngineRequest, book: OrderBook) -> OrderTerms | Refusal:
     """Checks the order's terms and its account's limits. list_commands.py checks the limits for a list as a whole."""
     limits, name, account, time = state.registry.limits, request.account, request.known_account, state.writer.time
     refusal = limits.refusal_to_search(name, time) if _searches(request, book) else None
     if refusal is not None:
         return refusal
     terms = judge_new_order(request, book, state.registry, time)
-    if not isinstance(terms, Terms) or request.place != NONE:
+    if not isinstance(terms, OrderTerms) or request.place != NONE:
         return terms
     refusal = limits.refusal_of_orders(name, account, 1)
     if refusal is not None and could_wait(request, row_of(request.order_type), book):
@@ -172,7 +172,7 @@ def _searches(request: EngineRequest, book: OrderBook) -> bool:
     return request.side == BUY or has(request, "proceeds")
 
 
-def register(state: State, request: EngineRequest, book: OrderBook, terms: Terms) -> Order:
+def register(state: State, request: EngineRequest, book: OrderBook, terms: OrderTerms) -> Order:
     """Create and register an accepted order. It is not in any queue yet."""
     registry = state.registry
     if state.refused_orders.accounts:

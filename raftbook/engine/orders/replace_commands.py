@@ -12,7 +12,7 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.order import Order, later_peaks
-from raftbook.engine.book.terms import Terms
+from raftbook.engine.book.terms import OrderTerms
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.orders.order_commands import (
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from raftbook.engine.state.request import EngineRequest
     from raftbook.engine.state.state import State
 
-type _Changes = list[tuple[Order, Terms]]
+type _Changes = list[tuple[Order, OrderTerms]]
 """The orders that a replace changes, each with its new terms. The first is the one that it names."""
 
 _HASH_BYTES: Final = 8
@@ -143,7 +143,7 @@ def _judge(state: State, request: EngineRequest) -> _Changes | Refusal:
     if book.phase not in (TRADING, AUCTION):
         return Refusal(reason_for(book.phase), None)
     terms = judge_replace(request, order, book, state.writer.time)
-    if not isinstance(terms, Terms):
+    if not isinstance(terms, OrderTerms):
         return terms
     changes, order_list = [(order, terms)], order.order_list
     if terms.quantity <= order.filled_quantity or (order_list is None and terms.display_quantity == NONE):
@@ -277,7 +277,7 @@ def _change_list(state: State, order_list: OrderList, book: OrderBook, changes: 
     start(moved, book, state.registry, state.writer)
 
 
-def _change(state: State, order: Order, book: OrderBook, terms: Terms) -> bool:
+def _change(state: State, order: Order, book: OrderBook, terms: OrderTerms) -> bool:
     """Give the order its new terms. Returns whether it has lost its place in the queue."""
     entered = order.keep_entered_terms()
     if entered.lowered_from != NONE and terms.quantity != order.quantity:

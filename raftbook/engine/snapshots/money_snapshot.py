@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine.instrument.listing import Fees
 from raftbook.vocabulary.records import AccountRecord, AssetRecord, HoldRecord
 from raftbook.vocabulary.snapshot_rows import (
-    AnsweredTransfer,
     AssetRow,
     BalanceRow,
+    IdempotencyRecord,
     LedgerRow,
     MoneyRow,
     OwnFeesRow,
@@ -136,9 +136,9 @@ def _restore_balances(state: State, rows: Iterator[object]) -> None:
         funds.credit[row.asset] += row.credit_limit
 
 
-def _read_reference(state: State, fields: object) -> AnsweredTransfer:
+def _read_reference(state: State, fields: object) -> IdempotencyRecord:
     let_others_run()
-    row = read_row(AnsweredTransfer, fields, state.feature_level)
+    row = read_row(IdempotencyRecord, fields, state.feature_level)
     if [row.op, row.asset, row.amount].count(None) != (0 if row.terms is None else 3):
         raise ValueError(f"snapshot: reference {row.reference} must have either its terms or their digest")
     if state.references.known(row.account, row.reference) is not None:

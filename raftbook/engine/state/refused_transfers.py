@@ -6,7 +6,7 @@ from typing import Final, final
 
 from sortedcontainers import SortedList
 
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 from raftbook.vocabulary.types import TRANSFERS_KEPT_NS
 
 _OF_EACH_ACCOUNT: Final = 100
@@ -22,13 +22,13 @@ class RefusedTransfers:
     __slots__ = ("_by_size", "_references", "rows")
 
     def __init__(self) -> None:
-        self.rows: OrderedDict[tuple[str, str], AnsweredTransfer] = OrderedDict()
+        self.rows: OrderedDict[tuple[str, str], IdempotencyRecord] = OrderedDict()
         self._references: dict[str, OrderedDict[str, None]] = {}
         """The references of each account, oldest first."""
         self._by_size = SortedList()
         """(minus the number of its refusals, account)."""
 
-    def add(self, row: AnsweredTransfer) -> None:
+    def add(self, row: IdempotencyRecord) -> None:
         self.rows[row.account, row.reference] = row
         own = self._references.setdefault(row.account, OrderedDict())
         if own:

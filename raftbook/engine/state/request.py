@@ -18,7 +18,7 @@ A price or quantity is a mantissa with the number of its decimals. Whatever is m
 from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.book.order import Order
-from raftbook.engine.book.terms import OrderRequest, Terms, tail_of
+from raftbook.engine.book.terms import OrderRequest, OrderTerms, tail_of
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import (
     ARRAY,
@@ -202,7 +202,7 @@ class EngineRequest(OrderRequest):
         self.not_after: i64 = NONE
         self.number_decimals: i64 = 0
         """The decimals of the number that was read last."""
-        self.terms = Terms(NONE, NONE, NONE, NONE, NONE)
+        self.terms = OrderTerms(NONE, NONE, NONE, NONE, NONE)
         """The order's prices and quantities in the instrument's units. validation.py sets them."""
         # These fields are for an order in a list. Each such order has a request of its own.
         self.place: i64 = NONE

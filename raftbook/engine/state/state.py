@@ -27,7 +27,7 @@ from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
 from raftbook.vocabulary.records import AccountRecord, HoldRecord, KeyRecord
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer, OrderRow, read_row
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord, OrderRow, read_row
 from raftbook.vocabulary.types import (
     ESCROW_LEVEL,
     LEDGER_LEVEL,
@@ -346,7 +346,7 @@ class State:
 
     def reference_row(
         self, account: str, reference: str, terms: int, hold: HoldRecord | None = None
-    ) -> AnsweredTransfer:
+    ) -> IdempotencyRecord:
         """The row of a list or a hold that is answered now."""
         time, log_index = self.writer.time, self.writer.log_index
         return digest_row(account, reference, terms, hold, time, log_index)

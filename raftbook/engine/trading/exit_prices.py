@@ -14,7 +14,7 @@ from raftbook.vocabulary.types import HUNDRED_PERCENT, Reason
 
 if TYPE_CHECKING:
     from raftbook.engine.book.order_book import OrderBook
-    from raftbook.engine.book.terms import Tail, Terms
+    from raftbook.engine.book.terms import OrderTerms, Tail
 
 
 @final
@@ -23,7 +23,7 @@ class Prices:
 
     __slots__ = ("order_type", "price", "side", "stop_price", "trailing_percent", "trigger", "waits")
 
-    def __init__(self, side: int, order_type: int, tail: Tail | None, terms: Terms, *, waits: bool) -> None:
+    def __init__(self, side: int, order_type: int, tail: Tail | None, terms: OrderTerms, *, waits: bool) -> None:
         self.side = side
         self.order_type = order_type
         self.price: int = terms.price
@@ -33,7 +33,7 @@ class Prices:
         self.waits = waits
 
 
-def reference_price(entry: Terms, book: OrderBook) -> int:
+def reference_price(entry: OrderTerms, book: OrderBook) -> int:
     """The highest price, other than the last trade, at which the entry order may be expected to trade. Or NONE."""
     return max(NONE if book.bids.best is None else book.bids.best.price, entry.price, entry.stop_price)
 

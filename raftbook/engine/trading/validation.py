@@ -21,7 +21,7 @@ order_commands.py has the checks before these, and the limits of the account aft
 from typing import TYPE_CHECKING, Final
 
 from raftbook.engine.book.order import trigger_of
-from raftbook.engine.book.terms import Terms, number_in
+from raftbook.engine.book.terms import OrderTerms, number_in
 from raftbook.engine.instrument.amounts import Refusal, decimal_text, product_fits
 from raftbook.engine.instrument.listing import Leg
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
@@ -88,7 +88,9 @@ _INVALID: Final = -3
 """Returned in place of a number of units if the value is not valid for the instrument."""
 
 
-def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegistry, time: i64) -> Terms | Refusal:
+def judge_new_order(
+    request: EngineRequest, book: OrderBook, registry: OrderRegistry, time: i64
+) -> OrderTerms | Refusal:
     """Validate a new order, and return its terms or a refusal. `time` is log time in ns.
 
     O(1), unless a peg or the funds of a market order need a walk through the book.
@@ -101,7 +103,7 @@ def judge_new_order(request: EngineRequest, book: OrderBook, registry: OrderRegi
         terms = _terms_of_request(request, book, time, None)
     else:
         terms = _terms_with_tail(request, request.tail, book, time)
-    if not isinstance(terms, Terms):
+    if not isinstance(terms, OrderTerms):
         return terms
     if request.quantity == NONE:
         refusal = _set_quantity(request, book, terms)
@@ -162,7 +164,9 @@ def could_wait(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -> bo
     return book.phase != TRADING or row.is_stop or (row.has_price and request.time_in_force not in (IOC, FOK))
 
 
-def _terms_of_request(request: EngineRequest, book: OrderBook, time: i64, replaced: Order | None) -> Terms | Refusal:
+def _terms_of_request(
+    request: EngineRequest, book: OrderBook, time: i64, replaced: Order | None
+) -> OrderTerms | Refusal:
     """Convert the request's numbers to units, and check its expiry, tick and lot.
 
     The result is the shared object `request.terms`, which the next command overwrites.
@@ -210,17 +214,17 @@ def _takes_bounds(request: EngineRequest, book: OrderBook, replaced: Order | Non
     return replaced.status == OPEN
 
 
-def _terms_with_tail(request: EngineRequest, tail: Tail, book: OrderBook, time: i64) -> Terms | Refusal:
+def _terms_with_tail(request: EngineRequest, tail: Tail, book: OrderBook, time: i64) -> OrderTerms | Refusal:
     """Convert a request with a tail to terms, and price a pegged order from the book. O(`peg_offset`)."""
     peg, offset = tail.fields.get("peg"), tail.fields.get("peg_offset")
     terms = _terms_of_request(request, book, time, None)
-    if peg is None or (not isinstance(terms, Terms) and terms.reason is Reason.EXPIRED):
+    if peg is None or (not isinstance(terms, OrderTerms) and terms.reason is Reason.EXPIRED):
         return terms
     side = book.side_of(request.side) if peg == SAME_SIDE else book.opposite_of(request.side)
     skipped: int = offset if isinstance(offset, int) else 0
     if len(side.levels) <= skipped:
         return _NO_LEVEL_TO_PEG
-    if isinstance(terms, Terms):
+    if isinstance(terms, OrderTerms):
         terms.keep_as_entered()
         price = list(side.best_levels(skipped + 1))[skipped].price
         if terms.price == NONE or (price < terms.price if request.side == BUY else price > terms.price):
@@ -228,7 +232,7 @@ def _terms_with_tail(request: EngineRequest, tail: Tail, book: OrderBook, time: 
     return terms
 
 
-def _set_quantity(request: EngineRequest, book: OrderBook, terms: Terms) -> Refusal | None:
+def _set_quantity(request: EngineRequest, book: OrderBook, terms: OrderTerms) -> Refusal | None:
     """Set the quantity of an order that names none, or return a refusal. O(orders that it would meet).
 
     An exit gets the quantity that its entry implies. An order with `spend` or `proceeds` gets the most that it can
@@ -280,7 +284,7 @@ def _set_quantity(request: EngineRequest, book: OrderBook, terms: Terms) -> Refu
     return None
 
 
-def set_price_of_stop(terms: Terms, tail: Tail | None, book: OrderBook, reference_price: int) -> Refusal | None:
+def set_price_of_stop(terms: OrderTerms, tail: Tail | None, book: OrderBook, reference_price: int) -> Refusal | None:
     """Give a buy `stop` in a spot instrument a limit price, so that its funds can be held. Refuses an overflow.
 
     Without a stop price, it counts from the last trade, or from `reference_price` if that is higher.
@@ -310,7 +314,9 @@ def _refuses_if_reached(tail: Tail | None, by_default: bool) -> bool:
     return by_default and (tail is None or tail.trailing_percent == NONE)
 
 
-def _lack_of_funds(request: EngineRequest, book: OrderBook, terms: Terms, settlement: Settlement) -> Refusal | None:
+def _lack_of_funds(
+    request: EngineRequest, book: OrderBook, terms: OrderTerms, settlement: Settlement
+) -> Refusal | None:
     account, side = request.known_account, request.side
     fees = settlement.fees_of(request.account)
     if settlement.contract is not None:
@@ -334,7 +340,7 @@ def _end_of_day(book: OrderBook, time: i64) -> i64:
     return min(days * DAY_NS, MAX_INTEGER)
 
 
-def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i64) -> Terms | Refusal:
+def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i64) -> OrderTerms | Refusal:
     """Validate a replace, and return the order's new terms or a refusal. O(1).
 
     A new quantity at or below the filled quantity ends the order, so it needs no further checks.
@@ -345,7 +351,7 @@ def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i
     if request.expire_time != NONE and request.expire_time <= time:
         return _EXPIRED
     changed = _terms_of_request(request, book, -1, order)
-    if not isinstance(changed, Terms):
+    if not isinstance(changed, OrderTerms):
         return changed
     terms = order.terms()
     if changed.price != NONE:
@@ -384,7 +390,7 @@ def judge_replace(request: EngineRequest, order: Order, book: OrderBook, time: i
     return terms if refusal is None else refusal
 
 
-def _repeats_old_quantity(order: Order, terms: Terms) -> bool:
+def _repeats_old_quantity(order: Order, terms: OrderTerms) -> bool:
     """Whether a replace would undo what the venue has done to an order of a list (rule 74).
 
     FIX repeats the old quantity when it moves an order. With that quantity, an exit would sell more than was bought.
@@ -400,7 +406,7 @@ def _repeats_old_quantity(order: Order, terms: Terms) -> bool:
 
 def refusal_of_change(
     order: Order,
-    terms: Terms,
+    terms: OrderTerms,
     book: OrderBook,
     *,
     has_least: bool,
@@ -441,7 +447,7 @@ def refusal_of_change(
     return refusal
 
 
-def _range_refusal_of_replace(terms: Terms, order: Order, book: OrderBook) -> Refusal | None:
+def _range_refusal_of_replace(terms: OrderTerms, order: Order, book: OrderBook) -> Refusal | None:
     leaves = terms.quantity - order.filled_quantity
     if not product_fits(terms.price, leaves, order.notional):
         return _NOTIONAL_TOO_LARGE
@@ -473,7 +479,7 @@ def repeats(request: EngineRequest, order: Order) -> bool:
     )
 
 
-def _names_quantity(request: EngineRequest, entered: Terms, listing: Listing) -> bool:
+def _names_quantity(request: EngineRequest, entered: OrderTerms, listing: Listing) -> bool:
     """Whether the request has the same quantity, or the same `spend`, as the `entered` terms."""
     if request.spend == NONE:
         quantity = _units(request.quantity, request.quantity_decimals, listing.quantity_decimals, 1)

@@ -23,7 +23,7 @@ from raftbook.serving.service.feeds.delivery import MessageChannel
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.on_node import NodeChannel
 from raftbook.serving.service.request import CommandRequest
-from raftbook.serving.service.session import Session
+from raftbook.serving.service.session import SerialConversation
 
 MessageId = Annotated[str, Meta(max_length=64)] | int | None
 
@@ -65,7 +65,7 @@ def options_of(scope: Scope) -> Options:
     return Options(streams, wants_microseconds(given.get("timeUnit")), shows_limits == "true")
 
 
-class MessageSession(Session):
+class MessageSession(SerialConversation):
     """Base class of the Binance WebSocket connections. Unlike /v1, they cannot warn a client of stale prices.
 
     Send events through `_say` and `_follow`, which convert times to the unit that the client asked for.

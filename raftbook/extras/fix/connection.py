@@ -10,7 +10,7 @@ from structlog import get_logger
 
 from raftbook.extras.fix.codec.codec import LongMessage, Outgoing
 from raftbook.extras.fix.protocol.logon import Logon
-from raftbook.extras.fix.protocol.session import Now, Session
+from raftbook.extras.fix.protocol.session import Now, SessionProtocol
 from raftbook.serving.server.connection import ClientConnection, ServerState
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.server.quota import Share
@@ -52,7 +52,7 @@ class FixConnection(ClientConnection):
     def __init__(self, host: Host, state: ServerState, bodies: Share, on_closed: Callable[[], None]) -> None:
         super().__init__(state, bodies, on_closed)
         self._host = host
-        self.session = Session(host.comp_id, self.limits.header_timeout_s, self.now())
+        self.session = SessionProtocol(host.comp_id, self.limits.header_timeout_s, self.now())
         self.logon: Logon | None = None
         self.service: OpenService | None = None
         self._alarm = Alarm()

@@ -376,7 +376,7 @@ class Maker:
     def _open_symbols(self, market: _Market) -> list[str]:
         return [symbol for symbol in market.symbols if symbol in self._contracts]
 
-    def _terms(self, symbol: str) -> rule.Terms:
+    def _terms(self, symbol: str) -> rule.ContractLimits:
         return rule.terms_of(self._contracts[symbol], self._fees[symbol], self._levels)
 
     def _need(self, market: _Market) -> Decimal:

@@ -23,7 +23,7 @@ _ROUNDING: Final = 1e-12
 _UNLIMITED: Final = 2**62
 
 
-class Terms(NamedTuple):
+class ContractLimits(NamedTuple):
     """A contract's range and limits, in ticks and lots. `fee` is a fraction of the cheaper side's collateral."""
 
     floor: Decimal
@@ -43,13 +43,13 @@ class Terms(NamedTuple):
         return self.ticks * self.tick
 
 
-def terms_of(contract: Instrument, fee_percent: float, levels: int) -> Terms:
+def terms_of(contract: Instrument, fee_percent: float, levels: int) -> ContractLimits:
     floor, tick, lot = Decimal(contract["floor_price"]), Decimal(contract["tick_size"]), Decimal(contract["lot_size"])
 
     def most(limit: str | None, unit: Decimal) -> int:
         return _UNLIMITED if limit is None else int(Decimal(limit) / unit)
 
-    return Terms(
+    return ContractLimits(
         floor,
         tick,
         lot,
@@ -98,7 +98,7 @@ def probability(odds: float) -> float:
 
 
 def ladder(
-    terms: Terms, odds: float, liquidity: float, position: Decimal, side: str
+    terms: ContractLimits, odds: float, liquidity: float, position: Decimal, side: str
 ) -> Iterator[tuple[Decimal, Decimal]]:
     """Yields (price, quantity) of one side's orders, best first. The price gaps widen away from the best price.
 

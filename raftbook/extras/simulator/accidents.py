@@ -15,7 +15,7 @@ from raftbook.cluster.replication.network.binding import ID_LEVEL, new_cluster_i
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.extras.simulator.accident_checks import AccidentChecks
 from raftbook.extras.simulator.clients import hand_in
-from raftbook.extras.simulator.life import DEFAULT_STEPS, Outcome
+from raftbook.extras.simulator.life import DEFAULT_STEPS, LifeResult
 from raftbook.extras.simulator.mix import NEVER, NO_FOCUS, Focus, draw_writing, random_of
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.machine import CLUSTER_NAME
@@ -220,9 +220,9 @@ def draw_settings(seed: int, member_count: int | None) -> ClusterSettings:
     return draw_writing(draw, settings)
 
 
-def result_of(seed: int, cluster: SimulatedCluster, checks: AccidentChecks) -> Outcome:
+def result_of(seed: int, cluster: SimulatedCluster, checks: AccidentChecks) -> LifeResult:
     """Returns the figures that lives with accidents and lives with payments have in common."""
-    return Outcome(
+    return LifeResult(
         seed=seed,
         virtual_s=cluster.scheduler.now - cluster.started_at,
         executed=len(checks.executed),
@@ -237,7 +237,7 @@ def result_of(seed: int, cluster: SimulatedCluster, checks: AccidentChecks) -> O
 
 def live_with_accidents(
     seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None
-) -> Outcome:
+) -> LifeResult:
     """Runs one simulation with operator mistakes, and appends its trace to `story`. The cluster may end up broken."""
     settings = draw_settings(seed, focus.member_count)
     with SimulatedCluster(seed=seed, settings=settings, checks=AccidentChecks) as cluster:

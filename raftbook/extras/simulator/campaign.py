@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftbook.basics.child_processes import spawning
-from raftbook.extras.simulator.life import Figures, Life, Outcome, live
+from raftbook.extras.simulator.life import Figures, Life, LifeResult, live
 from raftbook.extras.simulator.mix import Focus
 
 SEEDS_AT_ONCE = 5
@@ -36,7 +36,7 @@ class Summary(Figures):
     longest_honest_wait: int = 0
     violations: list[Violation] = field(default_factory=list)
 
-    def add(self, outcome: Outcome | Violation) -> None:
+    def add(self, outcome: LifeResult | Violation) -> None:
         self.lives += 1
         if isinstance(outcome, Violation):
             self.violations.append(outcome)
@@ -48,7 +48,7 @@ class Summary(Figures):
         self.convergences_s.append(outcome.convergence_s)
 
 
-def live_or_tell(seed: int, steps: int, focus: Focus, life: Life = live) -> Outcome | Violation:
+def live_or_tell(seed: int, steps: int, focus: Focus, life: Life = live) -> LifeResult | Violation:
     """Runs the simulation `life` for one seed. Returns any exception as a Violation instead of raising it."""
     # A run's objects refer to each other, so garbage collection would free nothing before the run ends.
     gc.disable()
@@ -71,7 +71,7 @@ def run_campaign(
     focus: Focus,
     processes: int,
     life: Life = live,
-    on_life: Callable[[Outcome | Violation], None] = lambda _outcome: None,
+    on_life: Callable[[LifeResult | Violation], None] = lambda _outcome: None,
 ) -> Summary:
     """Simulates all `seeds` in `processes` processes. Calls `on_life` with each result, in seed order."""
     summary = Summary()

@@ -14,7 +14,7 @@ from raftbook.errors import BusyError, StorageFullError
 from raftbook.extras.fix.codec.codec import SOH, Message, Outgoing, Reader, framed, time_text
 from raftbook.extras.fix.protocol.logged import LoggedSession
 from raftbook.extras.fix.protocol.reports import messages_of
-from raftbook.extras.fix.protocol.session import Now, Session
+from raftbook.extras.fix.protocol.session import Now, SessionProtocol
 from raftbook.extras.simulator.clients import careful, hand_in
 from raftbook.extras.simulator.mix import CROWDED_ORDERS_KEPT, Feature, Mix, random_of
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
@@ -52,7 +52,7 @@ class _Socket:
         """The number of requests submitted, minus the number of reports written."""
         self.origin = node.member.origin
         self._cluster, self.node, self._life, self._ticket, self._meanings = cluster, node, node.life, ticket, meanings
-        self._session = Session("X", 10.0, self._now())
+        self._session = SessionProtocol("X", 10.0, self._now())
         self._logged: LoggedSession | None = None
         node.later(POLL_S, self._poll)
 

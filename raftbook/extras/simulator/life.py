@@ -63,7 +63,7 @@ class Figures:
 
 
 @dataclass(slots=True, kw_only=True)
-class Outcome(Figures):
+class LifeResult(Figures):
     """The result of one simulation run."""
 
     seed: int
@@ -79,10 +79,12 @@ class Life(Protocol):
 
     def __call__(
         self, seed: int, *, steps: int = ..., focus: Focus = ..., story: list[str] | None = ...
-    ) -> Outcome: ...
+    ) -> LifeResult: ...
 
 
-def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None) -> Outcome:
+def live(
+    seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None
+) -> LifeResult:
     """Runs one simulation of a cluster, and appends a readable trace to `story`.
 
     Raises AssertionError if an invariant is broken (InvariantError), or if an assertion in the product fails.
@@ -133,7 +135,7 @@ def live(seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, stor
             client.check()
         checks.finished()
         require(not cluster.protocol_errors or nemesis.counts["flip a bit"], "nodes broke their own protocol")
-        return Outcome(
+        return LifeResult(
             seed=seed,
             virtual_s=cluster.scheduler.now - cluster.started_at,
             entries=len(checks.decided),

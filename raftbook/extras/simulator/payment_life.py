@@ -26,7 +26,7 @@ from raftbook.extras.simulator.accident_checks import AccidentChecks
 from raftbook.extras.simulator.accidents import result_of
 from raftbook.extras.simulator.clients import hand_in
 from raftbook.extras.simulator.ledger_workload import LedgerFlow
-from raftbook.extras.simulator.life import DEFAULT_STEPS, Outcome
+from raftbook.extras.simulator.life import DEFAULT_STEPS, LifeResult
 from raftbook.extras.simulator.mix import NO_FOCUS, Focus, random_of
 from raftbook.extras.simulator.workload import MONEY
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
@@ -291,7 +291,7 @@ def _copy_databases(source: Path, target: Path) -> None:
 
 def live_with_payments(
     seed: int, *, steps: int = DEFAULT_STEPS, focus: Focus = NO_FOCUS, story: list[str] | None = None
-) -> Outcome:
+) -> LifeResult:
     """Runs one simulation of payments, and appends its trace to `story`."""
     draw = random_of(seed, "settings")
     member_count = focus.member_count or draw.choice((3, 3, 3, 1))

@@ -83,7 +83,7 @@ class EndedOrder(Head, array_like=True, gc=False):
     reason: str | None = None
 
 
-class OrderTerms(Struct, array_like=True, gc=False):
+class StoredTerms(Struct, array_like=True, gc=False):
     """The fields of an OrderState up to `status`, which decode faster than the whole state."""
 
     order_id: int
@@ -113,7 +113,7 @@ class _EndId(Head, array_like=True, gc=False):
 class End(Head, array_like=True, gc=False):
     """The final event of a filled or canceled order, with only the fields that searches need."""
 
-    order: OrderTerms
+    order: StoredTerms
 
 
 class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):

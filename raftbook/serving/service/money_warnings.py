@@ -9,7 +9,7 @@ from raftbook.engine.exchange import Exchange
 from raftbook.formats.json.asset_units import choices_of_steps
 from raftbook.formats.json.numbers import number_text
 from raftbook.queries import State
-from raftbook.queries.adjustments import Outcome
+from raftbook.queries.adjustments import AdjustmentPreview
 from raftbook.vocabulary.commands import AddInstrument, NewList, NewOrder, ReplaceOrder, TransferList
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.records import HoldRecord
@@ -52,7 +52,7 @@ def warning_of_shortfalls(exchange: Exchange, payers: Iterable[tuple[str, str]])
     return _of_holds(exchange, payers, "release such holds first, or a capture pays money that was taken as a debt")
 
 
-def warning_of_dry_run(state: State, outcome: Outcome) -> str | None:
+def warning_of_dry_run(state: State, outcome: AdjustmentPreview) -> str | None:
     return warning_of_shortfalls(state.exchange, (row[:2] for row in outcome.shortfalls))
 
 

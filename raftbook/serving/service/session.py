@@ -13,7 +13,7 @@ from raftbook.serving.service.feeds.outlet import Outlet
 MAX_MALFORMED_IN_A_ROW: Final = 16
 
 
-class Session(ABC):
+class SerialConversation(ABC):
     """A Conversation (server/conversation.py) that handles a client's messages one at a time."""
 
     _channel: CommandChannel

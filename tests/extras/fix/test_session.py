@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.extras.fix.codec.codec import LongMessage, Numbered, Outgoing, Reader, framed_bytes
 from raftbook.extras.fix.protocol.service import OwnNumbers, ReportsLostError
-from raftbook.extras.fix.protocol.session import BYTES_A_POLL, Now, Session
+from raftbook.extras.fix.protocol.session import BYTES_A_POLL, Now, SessionProtocol
 from tests.support.fix_text import has, stamp, texts_of, wire
 from tests.tiers import seeds
 
@@ -23,7 +23,7 @@ class Venue(OwnNumbers):
         self.time_s, self.heard, self.reports, self.sent = 0.0, [], [], []
         self.is_paused = self.lacks_mark = self.has_forgotten = False
         self.has_room, self.expected, self.awaits_resend = True, expected, awaits_resend
-        self.session = Session("X", 5, self.now)
+        self.session = SessionProtocol("X", 5, self.now)
 
     @property
     def now(self) -> Now:

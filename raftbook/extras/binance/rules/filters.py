@@ -10,7 +10,7 @@ from raftbook.cluster.config.binance_rules import Filter
 from raftbook.vocabulary.types import Side
 
 
-class Terms(NamedTuple):
+class FilteredFields(NamedTuple):
     """The fields of a new order that filters check.
 
     `prices` holds the limit price and the pegged price, if any. `amount` is the `quoteOrderQty`. The pending order of
@@ -36,7 +36,9 @@ class Counts(NamedTuple):
     lists: int = 0
 
 
-def broken_by_terms(filters: Iterable[Filter], orders: Sequence[Terms], last_price: Fraction | None) -> str | None:
+def broken_by_terms(
+    filters: Iterable[Filter], orders: Sequence[FilteredFields], last_price: Fraction | None
+) -> str | None:
     """Returns the type of the first filter that any of the orders fails, or None."""
     for one in filters:
         passes = _CHECKS.get(one.filter_type)
@@ -61,12 +63,12 @@ def _fits(value: Fraction, least: Decimal | None, most: Decimal | None, step: De
     return is_in_range and (not step or value % Fraction(step) == 0)
 
 
-def _price(one: Filter, order: Terms, _: Fraction | None) -> bool:
+def _price(one: Filter, order: FilteredFields, _: Fraction | None) -> bool:
     prices = filter(None, (*order.prices, order.stop_price))
     return all(_fits(price, one.min_price, one.max_price, one.tick_size) for price in prices)
 
 
-def _percent_price(one: Filter, order: Terms, last_price: Fraction | None) -> bool:
+def _percent_price(one: Filter, order: FilteredFields, last_price: Fraction | None) -> bool:
     if order.side is Side.BUY:
         down, up = one.bid_multiplier_down, one.bid_multiplier_up
     else:
@@ -75,18 +77,18 @@ def _percent_price(one: Filter, order: Terms, last_price: Fraction | None) -> bo
     return not last_price or all(_fits(price / last_price, down, up) for price in order.prices)
 
 
-def _lot_size(one: Filter, order: Terms, _: Fraction | None) -> bool:
+def _lot_size(one: Filter, order: FilteredFields, _: Fraction | None) -> bool:
     quantities = filter(None, (order.quantity, order.iceberg_quantity))
     return all(_fits(quantity, one.min_qty, one.max_qty, one.step_size) for quantity in quantities)
 
 
-def _market_lot_size(one: Filter, order: Terms, last_price: Fraction | None) -> bool:
+def _market_lot_size(one: Filter, order: FilteredFields, last_price: Fraction | None) -> bool:
     if order.amount and last_price:
         return _fits(order.amount / last_price, None, one.max_qty)
     return bool(order.prices) or _lot_size(one, order, last_price)
 
 
-def _notional(one: Filter, order: Terms, last_price: Fraction | None) -> bool:
+def _notional(one: Filter, order: FilteredFields, last_price: Fraction | None) -> bool:
     """Checks the notional. An order without a price is valued at its stop price, or else at the last trade."""
     least, most, prices = one.min_notional, one.max_notional, order.prices
     if not prices:
@@ -97,13 +99,13 @@ def _notional(one: Filter, order: Terms, last_price: Fraction | None) -> bool:
     return all(_fits(notional, least, most) for notional in notionals)
 
 
-def _iceberg_parts(one: Filter, order: Terms, _: Fraction | None) -> bool:
+def _iceberg_parts(one: Filter, order: FilteredFields, _: Fraction | None) -> bool:
     if not (one.limit and order.quantity and order.iceberg_quantity):
         return True
     return math.ceil(order.quantity / order.iceberg_quantity) <= one.limit
 
 
-def _trailing_delta(one: Filter, order: Terms, _: Fraction | None) -> bool:
+def _trailing_delta(one: Filter, order: FilteredFields, _: Fraction | None) -> bool:
     if order.triggers_above:
         least, most = one.min_trailing_above_delta, one.max_trailing_above_delta
     else:
@@ -111,7 +113,7 @@ def _trailing_delta(one: Filter, order: Terms, _: Fraction | None) -> bool:
     return order.trailing_delta is None or (least or 0) <= order.trailing_delta <= (most or math.inf)
 
 
-_CHECKS: Final[Mapping[str, Callable[[Filter, Terms, Fraction | None], bool]]] = {
+_CHECKS: Final[Mapping[str, Callable[[Filter, FilteredFields, Fraction | None], bool]]] = {
     "PRICE_FILTER": _price,
     "PERCENT_PRICE": _percent_price,
     "PERCENT_PRICE_BY_SIDE": _percent_price,

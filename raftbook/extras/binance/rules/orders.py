@@ -7,7 +7,7 @@ from typing import Final
 from raftbook.cluster.config.binance_rules import Rules, SymbolRules
 from raftbook.extras.binance.common import shapes
 from raftbook.extras.binance.common.errors import INVALID_ORDER, INVALID_PREVENTION, BinanceError, Fault
-from raftbook.extras.binance.rules.filters import Counts, Terms, broken_by_counts, broken_by_terms
+from raftbook.extras.binance.rules.filters import Counts, FilteredFields, broken_by_counts, broken_by_terms
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import last_price_of, levels_of
@@ -60,7 +60,7 @@ def check_amendment(own: SymbolRules, instrument: Instrument, order: OrderState,
         raise BinanceError(_NO_AMENDMENTS)
     price = None if order.order_type is OrderType.STOP else _price(order.price, instrument)
     prices = () if price is None else (price,)
-    terms = Terms(order.side, _exact(quantity), prices, stop_price=_price(order.stop_price, instrument))
+    terms = FilteredFields(order.side, _exact(quantity), prices, stop_price=_price(order.stop_price, instrument))
     _refuse(broken_by_terms(own.filters, [terms], None))  # None skips the checks against the last price.
     most = own.filter("MAX_NUM_ORDER_AMENDS").max_num_order_amends
     if most is not None and count >= most:
@@ -128,8 +128,8 @@ def _last_price(state: State, instrument: Instrument) -> Fraction | None:
     return _price(last_price_of(state, instrument.symbol), instrument)
 
 
-def _terms_of(state: State, instrument: Instrument, order: NewOrder) -> Terms:
-    return Terms(
+def _terms_of(state: State, instrument: Instrument, order: NewOrder) -> FilteredFields:
+    return FilteredFields(
         order.side,
         _exact(order.quantity),
         (*filter(None, (_exact(order.price), _pegged_price(state, instrument, order))),),
@@ -160,7 +160,9 @@ def _open_counts(orders: Sequence[OrderState]) -> Counts:
     return _counts_of(orders, len({order.list_id for order in orders} - {None}))
 
 
-def _bought(state: State, instrument: Instrument, command: NewOrder | NewList, terms: Sequence[Terms]) -> Fraction:
+def _bought(
+    state: State, instrument: Instrument, command: NewOrder | NewList, terms: Sequence[FilteredFields]
+) -> Fraction:
     """Returns the most base quantity that the new orders can buy. An OCO pair counts once."""
     has_pair = isinstance(command, NewList) and command.list_type is not ListType.OTO
     last_price, bought = _last_price(state, instrument), Fraction()

@@ -21,7 +21,7 @@ from raftbook.extras.fix.codec.orders import (
     TIMES_IN_FORCE,
     OrderRequest,
     RefusedError,
-    Terms,
+    UnchangeableFields,
     translated,
 )
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
@@ -126,7 +126,7 @@ class FixLog(LineFormat):
         super().__init__(notes, defaults)
         self._first_ids: dict[str, dict[str, str]] = {}
         """Maps a replace's ClOrdID to {account: the order's first ClOrdID}. The account is "" if none was given."""
-        self._terms: dict[tuple[str, str], Terms] = {}
+        self._terms: dict[tuple[str, str], UnchangeableFields] = {}
         """The terms of the latest orders, by account and first ClOrdID."""
         self._mass_cancels: set[tuple[str, str, str | None]] = set()
         """The mass cancels seen. Each is stored as (account, ClOrdID, MsgSeqNum) and as (account, ClOrdID, None)."""
@@ -152,7 +152,7 @@ class FixLog(LineFormat):
         request = message.request()
         command = request.command
         if isinstance(command, ReplaceOrder):
-            _check_terms(request.terms, self._terms.get((account, first_id), Terms()))
+            _check_terms(request.terms, self._terms.get((account, first_id), UnchangeableFields()))
             self._first_ids.setdefault(name, {})[account] = first_id
         elif isinstance(command, NewOrder | NewList):
             orders = command.orders if isinstance(command, NewList) else [command]
@@ -183,12 +183,12 @@ class FixLog(LineFormat):
         if len(self._terms) >= _MOST_ORDERS:
             self._terms = dict([*self._terms.items()][_MOST_ORDERS // 2 :])
         for order in orders:
-            terms = Terms(*(getattr(order, name) for name in Terms._fields))
+            terms = UnchangeableFields(*(getattr(order, name) for name in UnchangeableFields._fields))
             self._terms[account, order.client_order_id] = terms._replace(symbol=symbol)
 
 
-def _check_terms(asked: Terms, known: Terms) -> None:
+def _check_terms(asked: UnchangeableFields, known: UnchangeableFields) -> None:
     """Raises InvalidCommandError if a replace tries to change a fixed term of the order, such as its side."""
-    for name, wanted, actual in zip(Terms._fields, asked, known, strict=True):
+    for name, wanted, actual in zip(UnchangeableFields._fields, asked, known, strict=True):
         if wanted is not None and actual is not None and wanted != actual:
             raise InvalidCommandError(f"a replace cannot change {name}; cancel the order, and enter a new one")

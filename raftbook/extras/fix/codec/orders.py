@@ -109,7 +109,7 @@ _new_tuple: Final[Any] = tuple.__new__
 """Builds a NamedTuple from a tuple of all its fields, three times as fast as the constructor."""
 
 
-class Terms(NamedTuple):
+class UnchangeableFields(NamedTuple):
     """The order fields that a replace may repeat but not change. None means that the request omits the field."""
 
     symbol: str | None = None
@@ -121,7 +121,7 @@ class Terms(NamedTuple):
     trailing_percent: Number | None = None
 
 
-_NO_TERMS: Final = Terms()
+_NO_TERMS: Final = UnchangeableFields()
 
 
 @final
@@ -134,7 +134,7 @@ class OrderRequest:
 
     __slots__ = ("command", "name", "terms")
 
-    def __init__(self, command: Command, name: str | None, terms: Terms) -> None:
+    def __init__(self, command: Command, name: str | None, terms: UnchangeableFields) -> None:
         self.command = command
         self.name = name
         self.terms = terms
@@ -320,7 +320,7 @@ def _meaning[Value](message: Message, tag: int, meanings: dict[str, Value]) -> V
     return meaning
 
 
-def _terms(message: Message) -> Terms:
+def _terms(message: Message) -> UnchangeableFields:
     instructions = _instructions(message)
     time_in_force = _meaning(message, tags.TIME_IN_FORCE, TIMES_IN_FORCE)
     has_minimum = _ALL_OR_NONE in instructions or _is_set(message, tags.MIN_QTY)
@@ -342,7 +342,7 @@ def _terms(message: Message) -> Terms:
         _meaning(message, tags.SELF_TRADE_PREVENTION, _PREVENTIONS),
         percent,
     )
-    terms: Terms = _new_tuple(Terms, fields)
+    terms: UnchangeableFields = _new_tuple(UnchangeableFields, fields)
     return terms
 
 

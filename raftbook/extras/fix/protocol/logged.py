@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """A trading or drop copy session. Its state is in the Raft log, so the client can resume it at any node.
 
-    logged.log_on(logon, now)       # for each Logon from `Session.take_logon`
+    logged.log_on(logon, now)       # for each Logon from `SessionProtocol.take_logon`
     logged.review(now)              # before each poll of the session, and when the session is closed
     logged.flush()                  # after each poll
 
@@ -27,7 +27,7 @@ from raftbook.extras.fix.protocol.notes import note_of, read_note
 from raftbook.extras.fix.protocol.numbers import REPORTS_LOST, LogNumbers
 from raftbook.extras.fix.protocol.requests import Refusal, refusal_of, request_of, step_of
 from raftbook.extras.fix.protocol.service import Log, Reject
-from raftbook.extras.fix.protocol.session import Now, Session, too_low
+from raftbook.extras.fix.protocol.session import Now, SessionProtocol, too_low
 from raftbook.extras.fix.protocol.status import COMPLETED_TAGS, Completion, MassStatus, order_status, with_order
 from raftbook.extras.fix.protocol.steps import Steps
 from raftbook.queries.kept_session import KeptSession, find_session, may_create_session, most_unsent_reports
@@ -134,7 +134,7 @@ def _has_known_names(request: OrderRequest, kept: KeptSession) -> bool:
 class LoggedSession:
     """Handles the requests of a trading or drop copy session. `ticket` is this node's unique id for the socket."""
 
-    def __init__(self, session: Session, logon: Logon, log: Log, ticket: int, max_resent_age_s: float) -> None:
+    def __init__(self, session: SessionProtocol, logon: Logon, log: Log, ticket: int, max_resent_age_s: float) -> None:
         self.due_at_s = inf
         self._session = session
         self._logon = logon
@@ -281,7 +281,7 @@ class LoggedSession:
             self._steps.add(SessionLogoff(kept.session_id, kept.connection, *numbers, session.has_logged_out))
         self._has_logged_off = True
 
-    # Called by `Session` (session.py).
+    # Called by `SessionProtocol` (session.py).
 
     @property
     def _accepted(self) -> LogNumbers:

@@ -9,7 +9,7 @@ from typing import Final
 from raftbook.extras.fix.codec.codec import Numbered
 from raftbook.extras.fix.protocol.reports import Reports
 from raftbook.extras.fix.protocol.service import Log, ReportsLostError
-from raftbook.extras.fix.protocol.session import Session
+from raftbook.extras.fix.protocol.session import SessionProtocol
 from raftbook.extras.fix.protocol.steps import Steps
 from raftbook.queries.kept_session import KeptSession, reports_of_a_mark
 from raftbook.queries.venue import instruments_of
@@ -30,7 +30,7 @@ class LogNumbers:
     Call `follow` before each poll to refresh `kept`, which goes stale when the node installs a Raft snapshot.
     """
 
-    def __init__(self, session: Session, kept: KeptSession, log: Log, steps: Steps) -> None:
+    def __init__(self, session: SessionProtocol, kept: KeptSession, log: Log, steps: Steps) -> None:
         self.kept = kept
         self.next_outgoing, self.next_report = kept.last_mark
         self._marked_from = self.next_outgoing

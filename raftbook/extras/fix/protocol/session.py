@@ -130,7 +130,7 @@ def _is_kind(text: str) -> bool:
     return len(text) <= _MAX_KIND_CHARACTERS and text.isalnum() and text.isascii()
 
 
-class Session:
+class SessionProtocol:
     """The FIX session of one connection. `comp_id` is our CompID. The client must log on within `logon_timeout_s`."""
 
     def __init__(self, comp_id: str, logon_timeout_s: float, now: Now) -> None:

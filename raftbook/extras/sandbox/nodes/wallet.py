@@ -11,7 +11,7 @@ from raftbook.queries.accounts import balances_of
 from raftbook.queries.markets import last_price_of
 from raftbook.queries.venue import assets_of, instruments_of
 from raftbook.queries.worth import priced_symbols
-from raftbook.vocabulary.snapshot_rows import AnsweredTransfer
+from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 from raftbook.vocabulary.types import Number, Role, TransferType
 
 _DECIMALS: Final = 8
@@ -78,7 +78,7 @@ def _in_bitcoin(call: Call, asset: str) -> Decimal:
     return prices.get(asset, Decimal(0))
 
 
-def _transfers(call: Call, kind: TransferType) -> list[AnsweredTransfer]:
+def _transfers(call: Call, kind: TransferType) -> list[IdempotencyRecord]:
     """Returns the requested page of the account's deposits or withdrawals, newest first."""
     values, (from_time, to_time) = call.values, call.times()
     known = call.reads.state.exchange.references.by_account.get(call.known_signer.account)
@@ -94,7 +94,7 @@ def _transfers(call: Call, kind: TransferType) -> list[AnsweredTransfer]:
     return found[values["offset"] or 0 :][: values["limit"]]
 
 
-def _transfer(one: AnsweredTransfer) -> Json:
+def _transfer(one: IdempotencyRecord) -> Json:
     names = {"id": one.reference, "txId": one.reference, "coin": one.asset, "network": one.asset, "address": ""}
     return {
         **names,

@@ -49,7 +49,7 @@ from raftbook.serving.service.exchange_service import (
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.on_node import NodeChannel, NodeExchangeService
 from raftbook.serving.service.request import SUBMISSION_WAIT_S, CommandRequest
-from raftbook.serving.service.session import Session
+from raftbook.serving.service.session import SerialConversation
 from raftbook.serving.service.stamping import admission_refusal
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import OF_TRADERS
@@ -101,7 +101,7 @@ class Stream:
         return Upgrade(partial(_Session, self, caller, is_binary=False))
 
 
-class _Session(Session):
+class _Session(SerialConversation):
     """One connection to the stream. With `is_binary`, binary frames carry binary order entry instead of CBOR."""
 
     def __init__(self, stream: Stream, caller: Caller, socket: Socket, *, is_binary: bool) -> None:
@@ -310,7 +310,7 @@ class _RelayedSession(_Session):
     """
 
     def take(self, messages: Sequence[bytes], is_text: bool) -> int:
-        return Session.take(self, messages, is_text)
+        return SerialConversation.take(self, messages, is_text)
 
     def _take(self, message: bytes, encoding: Encoding) -> None:
         if encoding is Encoding.JSON:

@@ -9,7 +9,7 @@ from raftbook.formats.json import Json, command_from_fields, documents, order_to
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.queries import State
 from raftbook.queries.adjustments import (
-    Outcome,
+    AdjustmentPreview,
     QuestionFacts,
     adjustments_of,
     dry_run,
@@ -220,7 +220,7 @@ class AdjustmentHandlers(Handlers):
         return HttpAnswer(rows._replace(at_once=_QUESTIONS_AT_ONCE), reads.state.index)
 
 
-def _outcome_document(state: State, found: Outcome, limit: int) -> Json:
+def _outcome_document(state: State, found: AdjustmentPreview, limit: int) -> Json:
     instruments = instruments_of(state)
     document: Json = {"outcome": found.outcome}
     if found.refusal is not None:
