@@ -11,6 +11,7 @@ lazy from concurrent.futures import ThreadPoolExecutor
 
 from cli.common.access import Access, talk
 from cli.display.errors import sentence_of
+from raftbook.basics.near_names import nearest
 from raftbook.errors import InvalidCommandError, ProblemError, UnreachableError
 from raftbook.formats.json import DEFAULT_ACCOUNT, value_of_field
 from raftbook.formats.json.decimals import Decimals, Pair
@@ -68,6 +69,19 @@ class NodeDecimals(Decimals):
         if value_of_field(fields.get("account")) is not None or COMMANDS.get(str(op)) not in OF_TRADERS:
             return {}
         return {"account": DEFAULT_ACCOUNT if is_empty else self.own_account or DEFAULT_ACCOUNT}
+
+    def check_payment(self, asset: str, amount: str) -> None:
+        """Raises InvalidCommandError if there is no such asset, or if a plain amount has more decimals than it."""
+        decimals = self._assets.get(asset)
+        if decimals is None and (decimals := self._latest_assets.get(asset)) is None:
+            near = nearest(asset, self._latest_assets)
+            hint = f"did you mean {' or '.join(near)}?" if near else "`raftbook asset list` shows all"
+            raise InvalidCommandError(f"asset: there is no asset {asset[:40]}; {hint}", "asset")
+        whole, _, fraction = amount.partition(".")
+        if len(fraction.rstrip("0")) > decimals and (whole + fraction).isdecimal():
+            raise InvalidCommandError(
+                f"amount: {amount} has more decimals than {asset}, which has {decimals}", "amount"
+            )
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
         """Whether the command has a price of zero or less and may be for a contract. Only contracts allow such prices.
@@ -152,6 +166,12 @@ class NodeDecimals(Decimals):
     @cached_property
     def _assets(self) -> dict[str, int]:
         return {one["asset"]: one["decimals"] for one in self._ask(lambda client: client.assets())}
+
+    @cached_property
+    def _latest_assets(self) -> dict[str, int]:
+        """Also has an asset that was added a moment ago, at another node."""
+        listed = self._ask(lambda client: client.assets(consistency="linearizable"))
+        return {one["asset"]: one["decimals"] for one in listed}
 
     def _ask[AnswerT](self, question: Callable[[RaftbookClient], Coroutine[Any, Any, AnswerT]]) -> AnswerT:
         # Use a thread: the reader of a pipe calls this from a running event loop.

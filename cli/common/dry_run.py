@@ -55,7 +55,6 @@ _UNKNOWN_TO_A_DRY_RUN: Final = {
     "node_id": "the nodes of the cluster",
 }
 """Maps a command field to the data that a dry run lacks to check it. A command with such a field gets a warning."""
-"""A command of a file, or the rejection of a line of a pipe."""
 
 
 class DryRun:

@@ -127,3 +127,59 @@ async def test_a_dry_run_fails_if_the_cluster_has_no_quorum_or_a_full_disk(has_q
     cluster = {"quorum": has_quorum, "nodes": [{"id": "n1", "reachable": True, "storage_full": True}]}
     with pytest.raises(RaftbookError, match=f"nothing would be executed now; {words}"):
         await check_cluster(SimpleNamespace(cluster=AsyncMock(return_value=cluster)))
+
+
+PAYROLL = "account,to_account,asset,amount,reference\n"
+EMPLOYED = (
+    {"op": "add_asset", "asset": "EUR", "decimals": 2},
+    *(
+        {"op": "deposit", "account": name, "asset": "EUR", "amount": 900, "reference": "d"}
+        for name in ("boss", "alice")
+    ),
+)
+
+
+def payroll(*payees):
+    return PAYROLL + "".join(f"boss,{name},EUR,1,r{number}\n" for number, name in enumerate(payees))
+
+
+def test_a_mistyped_payee_gets_a_warning_in_both_dry_and_real_runs(both):
+    with served_node(*EMPLOYED) as url:
+        tried, real = both(url, payroll("alice", "alcie"), "--op transfer")
+    for result in (tried, real):
+        assert (result.exit_code, result.stderr.count("has not seen")) == (0, 1)
+        assert "orders, line 3: the exchange has not seen the account alcie; did you mean alice?" in result.stderr
+    assert tried.stderr.endswith("without commands that arrive first\n")
+
+
+def test_many_new_payees_give_few_warnings(both, monkeypatch):
+    monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", 20)
+    with served_node(*EMPLOYED) as url:
+        results = both(url, payroll("alcie", *(f"n{n}" for n in range(40)), "alice"), "--op transfer")
+    for result in results:
+        assert result.stderr.count("the exchange has not seen") == 10
+        assert "lines 12, 13, 14, 15, 16 and 26 more: these payees may be new too" in result.stderr
+
+
+@pytest.mark.parametrize("most_lookups", [1, 100])
+def test_a_key_for_some_accounts_does_not_learn_which_payees_exist(both, monkeypatch, most_lookups):
+    monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", most_lookups)
+    key = key_of(Role.MONEY, "money001")
+    with served_node(*EMPLOYED, creation_of(key, "boss"), admin=ADMIN) as url:
+        for result in both(url, payroll("alice", "alcie"), "--op transfer", key):
+            assert outcomes(result) == ["accepted"] * 2
+            assert ("has not seen" in result.output, "may be new" in result.output) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("row", "fault"),
+    [
+        ("boss,alice,eur,1,x", "line 3: asset: there is no asset eur; did you mean EUR?"),
+        ("boss,alice,EUR,0.125,x", "line 3: amount: 0.125 has more decimals than EUR"),
+    ],
+)
+def test_no_row_of_a_table_is_paid_if_one_does_not_fit_its_asset(both, row, fault):
+    with served_node(*EMPLOYED) as url:
+        for result in both(url, f"{payroll('alice')}{row}\n", "--op transfer"):
+            assert (result.exit_code, "accepted" in result.output) == (2, False)
+            assert fault in result.stderr

@@ -41,6 +41,7 @@ from cli.extras.files.order_file import (
     read_command,
     share_id,
 )
+from cli.extras.files.payees import warn_of_payees
 from cli.extras.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.line_numbers import lines_named
@@ -138,14 +139,16 @@ def commands_of(
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            lines = lines_of_file(name, descriptor, decimals, options.reader(is_live=False))
+            lines = lines_of_file(name, descriptor, decimals, options.reader(decimals, is_live=False))
             order_file = OrderFile(name, lines, rows, batch=options.batch or "", decimals=decimals)
-            if not options.resume:
+            if order_file.has_orders and not options.resume:
                 commands = (_with_account(one, decimals) for one in order_file.commands(options.from_line))
                 refuse_repeats(name, commands, access, retry_s)
+            payees = {payee: line for payee, line in order_file.payees.items() if line >= options.from_line}
+            warn_of_payees(name, payees, access)
             yield _from_file(order_file.commands(options.from_line), decimals), order_file.count
         elif options.batch is None and not options.resume:
-            arriving = lines_of_pipe(name, descriptor, decimals, options.reader(is_live=True))
+            arriving = lines_of_pipe(name, descriptor, decimals, options.reader(decimals, is_live=True))
             yield _from_pipe(arriving, options.from_line, lost_answers, decimals, retry_s), None
         else:
             option = "--resume" if options.resume else "--batch"

@@ -30,7 +30,7 @@ from raftbook.formats.json import (
     KeptConditions,
     command_from_json,
 )
-from raftbook.vocabulary.commands import Command, EditQuestion, SettleQuestion
+from raftbook.vocabulary.commands import OF_TRADERS, Command, EditQuestion, SettleQuestion
 
 _REPEATED: Final = "had been entered before and would not be entered again"
 _Entry = FileCommand | Mapping[str, Any]
@@ -54,7 +54,9 @@ def dry_run_file(file: str, options: FileOptions, *, access: Access, output: Out
     else:
         dry_run = talk(access, lambda client: dry_run_of([command for command, _ in read], client, access))
         tried = (_tried_here(dry_run, line.line, *one) for line, one in zip(lines, read, strict=True))
-        caveat = f"this is an estimate at log index {dry_run.log_index}, {CAVEAT}"
+        has_orders = any(isinstance(command, OF_TRADERS) for command, _ in read)
+        missed = CAVEAT if has_orders else "without commands that arrive first"
+        caveat = f"this is an estimate at log index {dry_run.log_index}, {missed}"
     counts: Counter[str] = Counter()
     warned: dict[str, list[int]] = {}
     outcome: Mapping[str, Any]

@@ -20,6 +20,7 @@ from typing import IO, Final, NamedTuple
 
 import msgspec
 
+from cli.common.decimals import NodeDecimals
 from cli.display.errors import WrongUsageError, tell
 from raftbook.basics.systems import read_when_ready
 from raftbook.client.values.arguments import ID_FIELDS, named_order_ids
@@ -28,7 +29,7 @@ from raftbook.extras.files.orders.lines import Line, with_decided_numbers
 from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import CHUNK_BYTES, command_of, read_batches
 from raftbook.formats.json import Json, KeptConditions
-from raftbook.formats.json.admission import mistaken_time
+from raftbook.formats.json.admission import funded_by, mistaken_time
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.typed.spellings import respelled
 
@@ -55,7 +56,7 @@ class FileOptions(NamedTuple):
     allow_doubtful: bool = False
     op: str | None = None
 
-    def reader(self, *, is_live: bool) -> OrderFileReader:
+    def reader(self, decimals: NodeDecimals, *, is_live: bool) -> OrderFileReader:
         today = datetime.now(UTC).date()
         return OrderFileReader(
             is_live=is_live,
@@ -64,6 +65,7 @@ class FileOptions(NamedTuple):
             today=today,
             allows_doubtful=self.allow_doubtful,
             op=self.op,
+            check_payment=decimals.check_payment,
         )
 
 
@@ -74,6 +76,8 @@ class FileCommand(NamedTuple):
     document: Json
     order_key: int | None
     has_empty_account: bool = False
+    payees: Sequence[str] = ()
+    """The accounts that it could create. Only `read_command` sets them."""
 
     @property
     def id_field(self) -> str:
@@ -123,7 +127,7 @@ def read_command(line: Line, decimals: Decimals | None = None) -> FileCommand:
         raise mistake
     document = _document_of(line.text or b"")
     if not is_unnamed:
-        return FileCommand(line.number, document, None, line.has_empty_account)
+        return FileCommand(line.number, document, None, line.has_empty_account, funded_by(command))
     document.pop(_id_field(document), None)  # An id of null must hash the same as a missing id.
     key = int.from_bytes(blake2b(_encoder.encode(document), digest_size=8).digest())
     return FileCommand(line.number, document, key, line.has_empty_account)
@@ -193,7 +197,9 @@ class OrderFile:
 
         Raises WrongUsageError if a line is not a command, or if the file as a whole has no orders.
         """
-        self.count = 0
+        self.count, self.has_orders = 0, False
+        self.payees: dict[str, int] = {}
+        """The first line that pays each account."""
         self._batch = batch
         self._rows = rows
         self._order_lines: dict[int, int] = {}
@@ -206,6 +212,9 @@ class OrderFile:
                 faults.append((line.number, error))
                 continue
             self.count += 1
+            self.has_orders |= command.document["op"] in ID_FIELDS
+            for payee in command.payees:
+                self.payees.setdefault(payee, line.number)
             if line.order_line:
                 self._order_lines[line.number] = line.order_line
             if command.order_key is not None:

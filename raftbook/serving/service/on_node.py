@@ -21,7 +21,7 @@ from raftbook.errors import (
     StorageFullError,
 )
 from raftbook.formats.json import Admit, Conditions, admitted, command_from_fields
-from raftbook.formats.json.admission import mistake_in
+from raftbook.formats.json.admission import FUNDING, mistake_in
 from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
 from raftbook.queries.references import is_known
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
@@ -48,7 +48,7 @@ from raftbook.serving.service.node import Service
 from raftbook.serving.service.payees import NewPayees
 from raftbook.serving.service.reads import Reads
 from raftbook.serving.service.reference_search import Whereabouts, whereabouts_of
-from raftbook.serving.service.report_warnings import FUNDING, MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
+from raftbook.serving.service.report_warnings import MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
 from raftbook.serving.service.trade_terms import Lookups, with_trade_terms

@@ -12,6 +12,7 @@ from string import ascii_letters, digits
 from typing import Final, cast
 
 from raftbook.basics.near_names import MOST_COMPARED, nearest
+from raftbook.formats.json.admission import FUNDING, funded_by
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
 from raftbook.queries import State
 from raftbook.queries.adjustments import warning_of_dividends
@@ -36,30 +37,22 @@ from raftbook.vocabulary.commands import (
     Command,
     CorrectPayment,
     CorrectTrade,
-    Deposit,
-    Hold,
-    PayDividend,
     ReplaceOrder,
     SetAccountLimits,
     SetAccountStatus,
-    SetCredit,
     SetFees,
     SetSchedule,
-    Transfer,
-    TransferList,
 )
 from raftbook.vocabulary.event_bytes import kind_at
 from raftbook.vocabulary.events import AdjustmentEvent, Rejection
 from raftbook.vocabulary.execution import Execution, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, LegType, Reason
+from raftbook.vocabulary.types import ALL_ACCOUNTS, AccountStatus, Reason
 
 MOST_SUGGESTIONS: Final = 3
 """The maximum number of warnings per request that suggest similar account names. A search takes some milliseconds."""
 
 _CHARACTERS: Final = f"{ascii_letters}{digits}._:-"
-type _Funding = Deposit | SetCredit | Transfer | TransferList | Hold | CorrectPayment | PayDividend
-FUNDING: Final = (Deposit, SetCredit, Transfer, TransferList, Hold, CorrectPayment, PayDividend)
 _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, CancelAll, SetFees)
 CHECKED_AFTERWARDS: Final = frozenset(
     (*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade, CorrectPayment)
@@ -132,9 +125,9 @@ class KnownAccounts:
         hint = f"did you mean {' or '.join(near)}?" if near else "check the name, unless the account is new"
         return f"the exchange has not seen the account {name}; {hint}"
 
-    def of_funding(self, command: _Funding) -> str | None:
+    def of_funding(self, command: Command) -> str | None:
         """Returns the warning about the unknown accounts that a command would fund. Call it before the command runs."""
-        return "\n".join(filter(None, map(self.warning, _funded(command)))) or None
+        return "\n".join(filter(None, map(self.warning, funded_by(command)))) or None
 
     def _nearest(self, name: str) -> list[str]:
         """Returns the known accounts with the most similar names.
@@ -192,13 +185,12 @@ class ReportWarnings:
         Call it before submitting the commands, since receiving money makes an account known.
         """
         accounts = KnownAccounts(self._reads.state, self._caller)
-        receivers = dict.fromkeys(name for one in self._commands if isinstance(one, FUNDING) for name in _funded(one))
+        receivers = dict.fromkeys(name for one in self._commands for name in funded_by(one))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
 
     def of_funding(self, command: Command) -> str | None:
         """Returns the warning about unknown accounts to which an accepted command gave money, credit or a debt."""
-        names = _funded(command) if isinstance(command, FUNDING) else []
-        return "\n".join(filter(None, map(self._of_receivers.get, names))) or None
+        return "\n".join(filter(None, map(self._of_receivers.get, funded_by(command)))) or None
 
     def of(self, reports: Sequence[Report]) -> dict[int, str]:
         """Returns the warnings, keyed by position in `reports`. A pending report has none."""
@@ -281,18 +273,3 @@ class ReportWarnings:
 
 def _is_cancel(command: Submission) -> bool:
     return command.is_cancel if isinstance(command, EncodedOrder) else type(command) is CancelOrder
-
-
-def _funded(command: _Funding) -> list[str]:
-    """Returns the accounts that the command could create. With `allow_debt`, these include the payer."""
-    if isinstance(command, Deposit | SetCredit):
-        return [command.account]
-    if isinstance(command, Hold):
-        return [] if command.to_account is None else [command.to_account]
-    if isinstance(command, TransferList):
-        payees = (
-            leg.to_account or leg.account for leg in command.legs if leg.is_plain and leg.op is not LegType.WITHDRAW
-        )
-        return [*dict.fromkeys(payees)]
-    payers = [command.from_account] if not isinstance(command, Transfer) and command.allow_debt else []
-    return payers if isinstance(command, PayDividend) else [*payers, command.to_account]

@@ -1,7 +1,7 @@
 """Reads a table of deposits, withdrawals and transfers. It guesses no column, `op`, payer or reference."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from decimal import Decimal
 from itertools import takewhile
 from typing import Final
@@ -107,11 +107,12 @@ class PaymentTable:
                 f"--column {SKIP}=NAME if it changes no payment; {columns}"
             )
 
-    def lines(self) -> Iterator[Line]:
+    def lines(self, check: Callable[[str, str], None]) -> Iterator[Line]:
         first_lines: dict[tuple[str, str], int] = {}
         for row in self._rows:
             try:
                 fields = self._fields(row)
+                check(fields["asset"], fields["amount"])
             except InvalidCommandError as error:
                 yield Line(row.number, None, str(error))
                 continue
@@ -148,6 +149,9 @@ class PaymentTable:
         if op not in OPS or self._op not in (None, op):
             expected = _EXPECTED_OP if self._op is None else f"{self._op}, as --op says"
             raise InvalidCommandError(f"op: {repr(op[:40]) if op else 'missing'}; expected {expected}")
+        if op != "transfer" and "to_account" in fields:
+            how = "give --op transfer" if self._op else "write transfer as its op"
+            raise InvalidCommandError(f"to_account: op {op} has none; to pay from account to to_account, {how}")
         return {"op": op, **fields}
 
     def _rounding(self, row: Row, at: int) -> str | None:

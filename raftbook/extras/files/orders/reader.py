@@ -1,7 +1,7 @@
 """Turns the bytes of a file into commands. The package's docstring lists the formats."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date
 from functools import partial
 from itertools import chain, islice
@@ -64,6 +64,7 @@ class OrderFileReader:
         columns: Sequence[str] = (),
         allows_doubtful: bool = False,
         op: str | None = None,
+        check_payment: Callable[[str, str], None] = lambda _asset, _amount: None,
     ) -> None:
         """`defaults`: values for fields that the file lacks, such as the symbol of recorded order flow.
 
@@ -76,6 +77,7 @@ class OrderFileReader:
         `columns`: texts such as quantity=Lots, which name the columns of a table, or the keys of flat JSON objects.
         `allows_doubtful`: a doubtful row of a table gets a warning, and is not an error.
         `op`: the table has payments, all of this kind: deposit, withdraw or transfer.
+        `check_payment`: gets the asset and the amount of each row of payments, and may raise InvalidCommandError.
         """
         self.notes: list[str] = []
         """Messages for the user about skipped or doubtful input. Complete after `finish`."""
@@ -85,7 +87,7 @@ class OrderFileReader:
         self._sheet = sheet
         self._today = today
         self._allows_doubtful = allows_doubtful
-        self._op, self._columns = op, columns
+        self._op, self._columns, self._check_payment = op, columns, check_payment
         fields = "those of an order, such as symbol, side, quantity and price, or those of a payment"
         self._named = named_columns(columns, lambda name: field_for_option(name) or payment_field(name), fields)
         self._has_payments = op is not None or not ONLY_OF_PAYMENTS.isdisjoint(dict(self._named))
@@ -245,7 +247,7 @@ class OrderFileReader:
         if not (self._has_payments or (has_payments(sheet) and not as_order)):
             return self._table(sheet, notes).lines()
         named = named_columns(self._columns, payment_field, ", ".join(FIELDS))
-        lines = PaymentTable(sheet, notes, named, self._op).lines()
+        lines = PaymentTable(sheet, notes, named, self._op).lines(self._check_payment)
         return _all_or_none(lines) if self._is_live else lines
 
     def _table(self, sheet: Sheet, notes: list[str], *, is_trial: bool = False) -> Table:
