@@ -67,7 +67,7 @@ def print_json(value: object) -> None:
 
 def write_lines(lines: Iterable[bytes]) -> None:
     """Writes the lines at once, each with its line feed."""
-    rest = memoryview(b"".join(line + b"\n" for line in lines))
+    rest = memoryview(b"\n".join([*lines, b""]))
     while rest:
         # An unbuffered standard output (PYTHONUNBUFFERED) may write only a part.
         rest = rest[sys.stdout.buffer.write(rest) :]

@@ -155,15 +155,23 @@ def test_a_mistyped_payee_gets_a_warning_in_both_dry_and_real_runs(both):
 def test_many_new_payees_give_few_warnings(both, monkeypatch):
     monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", 20)
     with served_node(*EMPLOYED) as url:
-        results = both(url, payroll("alcie", *(f"n{n}" for n in range(40)), "alice"), "--op transfer")
+        results = both(url, payroll(*(f"n{n}" for n in range(41))), "--op transfer")
     for result in results:
         assert result.stderr.count("the exchange has not seen") == 10
         assert "lines 12, 13, 14, 15, 16 and 26 more: these payees may be new too" in result.stderr
 
 
-@pytest.mark.parametrize("most_lookups", [1, 100])
-def test_a_key_for_some_accounts_does_not_learn_which_payees_exist(both, monkeypatch, most_lookups):
-    monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", most_lookups)
+def test_a_typo_is_found_among_more_payees_than_can_be_looked_up(both, monkeypatch):
+    monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", 20)
+    staff = [f"n{n}" for n in range(40)]
+    with served_node(*EMPLOYED, *(EMPLOYED[1] | {"account": name} for name in staff)) as url:
+        results = both(url, payroll(*staff, "alcie"), "--op transfer")
+    for result in results:
+        assert "line 42: the exchange has not seen the account alcie" in result.stderr
+        assert (result.stderr.count("has not seen"), "may be new" in result.stderr) == (1, False)
+
+
+def test_a_key_for_some_accounts_does_not_learn_which_payees_exist(both):
     key = key_of(Role.MONEY, "money001")
     with served_node(*EMPLOYED, creation_of(key, "boss"), admin=ADMIN) as url:
         for result in both(url, payroll("alice", "alcie"), "--op transfer", key):

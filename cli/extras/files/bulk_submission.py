@@ -312,7 +312,8 @@ def _may_be_own_copy(report: Json) -> bool:
 
 
 def _has_time_limit(command: FileCommand) -> bool:
-    return any(value_of_field(command.document.get(name)) is not None for name in ("valid_for_s", "not_after"))
+    get = command.document.get
+    return value_of_field(get("valid_for_s")) is not None or value_of_field(get("not_after")) is not None
 
 
 def is_repeat(command: FileCommand, report: Json) -> bool:

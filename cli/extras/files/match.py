@@ -7,6 +7,7 @@ from collections.abc import Callable
 from io import BufferedReader, UnsupportedOperation
 from typing import Annotated, cast
 
+import msgspec
 import typer
 
 from cli.common import options
@@ -67,7 +68,7 @@ def match(
         columns=named or (),
         allows_doubtful=allow_doubtful,
     )
-    write = _table_writer() if wants_table(output) else lambda values: write_lines(map(dumps, values))
+    write = _table_writer() if wants_table(output) else write_lines
     write(matcher.instrument_events)
     try:
         for batch in read_batches(stream, reader):
@@ -75,7 +76,7 @@ def match(
     except InvalidCommandError as error:
         raise WrongUsageError(f"{file.name if file else 'standard input'}: {error}") from error
     if book:
-        write([matcher.book(symbol) for symbol in matcher.exchange.instruments])
+        write([dumps(matcher.book(symbol)) for symbol in matcher.exchange.instruments])
     for note in (*reader.notes, *matcher.notes()):
         tell(note)
     if matcher.refused:
@@ -94,11 +95,11 @@ def _is_file(stream: BufferedReader) -> bool:
         return False
 
 
-def _table_writer() -> Callable[[list[Json]], None]:
+def _table_writer() -> Callable[[list[bytes]], None]:
     screen = console()
 
-    def write(values: list[Json]) -> None:
-        for value in values:
+    def write(lines: list[bytes]) -> None:
+        for value in map(msgspec.json.decode, lines):
             if "book" in value:
                 screen.print(ladder(value))
             elif "event" in value:

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from cli.common.local_engine import ORIGIN, book_of, execute
+from cli.common.local_engine import ORIGIN, book_of
 from raftbook.basics.near_names import nearest
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import InvalidCommandError
@@ -17,16 +17,17 @@ from raftbook.formats.json import (
     admitted,
     command_from_json,
     dumps,
-    event_to_json,
     fields_from_json,
     record_to_json,
     value_of_field,
 )
 from raftbook.formats.json.decimals import ExchangeDecimals
+from raftbook.formats.json.report_text import event_text
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.time_zones import with_offsets
+from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import AddInstrument, Command
-from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.event_bytes import split_events
 from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, Reason
 
 _SYMBOLS_NAMED: Final = 3
@@ -34,6 +35,7 @@ _SYMBOL: Final = msgspec.json.Decoder(str)
 _NAME: Final = msgspec.json.Decoder(str | None)
 _READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
 """Maps each read operation that an input line can request to its allowed fields."""
+_UNKNOWN_SYMBOL: Final = b'"reason":"unknown_symbol"'
 _NULL: Final = msgspec.Raw(b"null")
 _TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
 _DEPTH: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=1, le=MAX_INTEGER)] | None)
@@ -55,14 +57,14 @@ class Matcher:
         """Maps a line number to the id that the exchange gave its order. Only for tables with their own order ids."""
         self.instrument_events = [event for command in instruments for event in self.execute(command)]
 
-    def answer(self, line: Line) -> list[Json]:
-        """Executes one line. Returns its events, the data that it queries, or a rejection if it is unreadable."""
+    def answer(self, line: Line) -> list[bytes]:
+        """Executes one line. Returns JSON texts: its events, the data that it queries, or a rejection."""
         try:
             return self._answer(line)
         except InvalidCommandError as error:
             self.refused.append(line.number)
             rejection = _rejection(line, Reason.MALFORMED, str(line.explained(error)))
-            return [rejection if error.field is None else {**rejection, "field": error.field}]
+            return [dumps(rejection if error.field is None else {**rejection, "field": error.field})]
 
     def notes(self) -> Iterator[str]:
         """Explains the commonest symbols for which commands were refused."""
@@ -71,31 +73,35 @@ class Matcher:
             hint = f"did you mean {' or '.join(near)}? Letter case counts" if near else "add it with --instrument"
             yield f"{count:,} command{'s' * (count > 1)} refused: there is no instrument {symbol}; {hint}"
 
-    def execute(self, command: Command, timestamp: int = 0) -> list[Json]:
+    def execute(self, command: Command, timestamp: int = 0) -> list[bytes]:
         """Executes the command at log time `timestamp`, or later, since log time never goes back. Returns all events.
 
         First come the orders that expired meanwhile, then the command's events, then the indications of auctions.
         All holders of a settled contract are paid at once.
         """
-        exchange = self.exchange
-        executions = execute(exchange, command, timestamp=timestamp)
-        assert any(execution.origin == ORIGIN and execution.events for execution in executions), "every one is answered"
-        while exchange.has_unfinished_work:
-            executions += execute(exchange)
-        return self._events(executions)
+        events = self._apply(timestamp, encode_command(command))
+        while self.exchange.has_unfinished_work:
+            events += self._apply(0)
+        return events
 
-    def _events(self, executions: Sequence[Execution]) -> list[Json]:
-        return [event_to_json(event, self.exchange.instruments) for one in executions for event in one.events]
+    def _apply(self, timestamp: int, *commands: bytes) -> list[bytes]:
+        """Executes the next log entry as a node does. Returns its events as JSON."""
+        exchange, instruments = self.exchange, self.exchange.instruments
+        run = RawRun(ORIGIN, exchange.watermarks.get(ORIGIN, 0) + 1, commands)
+        result = exchange.execute(exchange.log_index + 1, encode_entry(timestamp, [run] if commands else []))
+        assert result.event_count or not commands, "every command is answered"
+        return [event_text(event, instruments) for event in split_events(result.events, result.event_count)]
 
     def book(self, symbol: str, depth: int | None = None) -> Json:
         return book_of(self.exchange, self.exchange.log_index, symbol, depth)
 
-    def _answer(self, line: Line) -> list[Json]:
-        line = with_checked_assets(line, ExchangeDecimals(self.exchange))
+    def _answer(self, line: Line) -> list[bytes]:
+        exchange, decimals = self.exchange, ExchangeDecimals(self.exchange)
+        line = with_checked_assets(line, decimals)
         if line.text is None:
             raise InvalidCommandError(line.fault)
         fields = fields_from_json(line.text)
-        log_time = max(_timestamp(fields.pop("timestamp", _NULL)), self.exchange.time)
+        log_time = max(_timestamp(fields.pop("timestamp")), exchange.time) if "timestamp" in fields else exchange.time
         if isinstance(op := value_of_field(fields.get("op")), str) and op in _READS:
             del fields["op"]
             return self._answer_read(line, op, fields, log_time)
@@ -105,18 +111,18 @@ class Matcher:
         command = command_from_json(
             dumps(fields),
             generate_client_order_id=lambda: id_of_line(line.number),
-            admit=lambda command, conditions: admitted(command, conditions, self.exchange, log_time),
-            decimals=ExchangeDecimals(self.exchange),
+            admit=lambda command, conditions: admitted(command, conditions, exchange, log_time),
+            decimals=decimals,
         )
         events = self.execute(with_offsets(command, log_time), log_time)
-        if events[-1].get("reason") == Reason.UNKNOWN_SYMBOL.value:
-            self._unknown_symbols[str(events[-1].get("symbol"))] += 1
-        for event in events if line.order_line == line.number else ():
+        if _UNKNOWN_SYMBOL in events[-1]:
+            self._unknown_symbols[str(msgspec.json.decode(events[-1]).get("symbol"))] += 1
+        for event in map(msgspec.json.decode, events) if line.order_line == line.number else ():
             if event["event"] == "order_accepted":
                 self._order_ids[line.number] = event["order_id"]
         return events
 
-    def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[Json]:
+    def _answer_read(self, line: Line, op: str, fields: dict[str, msgspec.Raw], log_time: int) -> list[bytes]:
         """Answers a read operation. If `log_time` advances the clock, the events up to that time come first."""
         exchange = self.exchange
         for name in fields:
@@ -129,20 +135,19 @@ class Matcher:
         depth = _read("depth", _DEPTH, fields.get("depth", _NULL), "a whole number of levels, 1 or more")
         if symbol is not None and symbol not in exchange.instruments:
             hint = "add it with --instrument, or with the command add_instrument"
-            return [_rejection(line, Reason.UNKNOWN_SYMBOL, f"there is no instrument {symbol[:24]!r}; {hint}")]
+            return [dumps(_rejection(line, Reason.UNKNOWN_SYMBOL, f"there is no instrument {symbol[:24]!r}; {hint}"))]
         if asset is not None and asset not in exchange.assets:
-            return [_rejection(line, Reason.UNKNOWN_ASSET, f"there is no asset {asset[:24]!r}; add it with add_asset")]
-        events = self._events(execute(exchange, timestamp=log_time)) if log_time > exchange.time else []
+            detail = f"there is no asset {asset[:24]!r}; add it with add_asset"
+            return [dumps(_rejection(line, Reason.UNKNOWN_ASSET, detail))]
+        events = self._apply(log_time) if log_time > exchange.time else []
         if op == "book":
-            return [*events, self.book(symbol, depth)]
+            return [*events, dumps(self.book(symbol, depth))]
         records = exchange.positions(account, symbol) if op == "positions" else exchange.balances(account, asset)
-        return [*events, {op: [record_to_json(record) for record in records]}]
+        return [*events, dumps({op: [record_to_json(record) for record in records]})]
 
 
 def _timestamp(raw: msgspec.Raw) -> int:
-    """Parses a line's timestamp into nanoseconds. Returns 0 if the line has none."""
-    if raw is _NULL:
-        return 0
+    """Parses a line's timestamp into nanoseconds. Returns 0 for null."""
     if isinstance(text := value_of_field(raw), str) and not text.isdecimal():
         with suppress(ValueError):
             raw = msgspec.Raw(b"%d" % parse_time(text))

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from hashlib import blake2b
 from itertools import chain, pairwise
-from typing import IO, Final, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
@@ -42,6 +42,8 @@ _UNNAMED: Final = "unnamed"
 _encoder: Final = msgspec.json.Encoder(order="sorted")
 _document_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
+_plain_decoder: Final = msgspec.json.Decoder(dict[str, Any], float_hook=msgspec.Raw)
+"""Decodes a checked command. A number with a fraction stays raw JSON, so that it keeps its exact digits."""
 _row_decoder: Final = msgspec.json.Decoder(tuple[int, int | None, bool, msgspec.Raw])
 
 
@@ -231,7 +233,7 @@ class OrderFile:
         remaining = self._equal_after.copy()
         for row in self._rows:
             line, key, has_empty_account, text = _row_decoder.decode(row)
-            document = _document_of(text)
+            document = _plain_decoder.decode(text)
             if key is not None:
                 equal_after = remaining[key]
                 if equal_after:

@@ -28,10 +28,11 @@ def warn_of_payees(name: str, payees: Mapping[str, int], access: Access) -> None
 async def _warnings(client: RaftbookClient, payees: Mapping[str, int]) -> list[str]:
     unchecked = [*payees]
     warnings: list[str] = []
-    if len(payees) > _MOST_LOOKUPS:
-        with_money = {balance["account"] for balance in await client.balances()}
-        unchecked = [payee for payee in payees if payee not in with_money]
-    for _ in range(_MOST_LOOKUPS):
+    for count in range(_MOST_LOOKUPS):
+        # The list of balances may be long. A file of new accounts has its warnings before it is needed.
+        if count == _MOST_NAMED > len(warnings) and len(payees) > _MOST_LOOKUPS:
+            with_money = {balance["account"] for balance in await client.balances()}
+            unchecked = [payee for payee in unchecked if payee not in with_money]
         if not unchecked or len(warnings) == _MOST_NAMED:
             break
         payee = unchecked.pop(0)

@@ -14,10 +14,11 @@ end, however long the history is. The generators yield between steps, to let oth
 from collections import Counter
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator
 from functools import partial
+from hashlib import blake2b
 from itertools import batched, islice
 from typing import Final
 
-from raftbook.records.history.blocks import block_at, read_block, read_fresh
+from raftbook.records.history.blocks import block_at, read_block, read_fresh, row_of_block
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import log_index_of
 from raftbook.records.history.money.sums import COLLECTED, Sums, is_account
@@ -44,6 +45,12 @@ MOST_LARGE_BLOCKS: Final = 128
 FRESH: Final = MAX_INTEGER
 """A pseudo block number for the items that are not in a block yet."""
 ROWS_PER_STEP: Final = 500
+_SUMS_OF_BLOCKS: Final[dict[tuple[bytes, frozenset[str]], _Rows]] = {}
+"""Caches some accounts' sums of a block, since both ways and all nearby pages of a ledger need the same blocks.
+
+The key has a hash of the block's bytes, so no repair or other file can make an entry wrong.
+"""
+_MOST_SUMS_OF_BLOCKS: Final = 8_192
 
 
 class PastAmounts:
@@ -61,7 +68,7 @@ class PastAmounts:
         self._accounts = None if accounts is None else {*accounts}
         self._names = None if has_fee_account or accounts is None else tuple(accounts)
         """The names that an item must contain. None with a fee account, since trades do not say who gets their fees."""
-        self._rows = None if accounts is None else {*accounts, *[COLLECTED] * has_fee_account}
+        self._rows = None if accounts is None else frozenset((*accounts, *[COLLECTED] * has_fee_account))
         # The writer goes on adding to the sums of the newest blocks, so copy them now.
         self._newest = HistoryBlocks(newest.first, newest.first + newest.block_count - 1)
         self._newest_rows = [(name, newest.sums.row_of(name)) for name in self._rows or ()]
@@ -156,8 +163,21 @@ class PastAmounts:
 
     def _add_blocks(self, sums: Sums, first: int, last: int) -> Generator[None]:
         for number in self._blocks_in(HistoryBlocks(first, last)) if first <= last else ():
-            add_money(sums, self.items_in(number))
+            if self._rows is not None and (block := row_of_block(self._reader.connection, number)):
+                for name, row in self._sums_of(number, block[-1], self._rows):
+                    sums.add_row(name, row)
+            else:
+                add_money(sums, self.items_in(number))
             yield
+
+    def _sums_of(self, number: int, content: object, names: frozenset[str]) -> _Rows:
+        key = blake2b(content if isinstance(content, bytes) else b"", digest_size=16).digest(), names
+        if (rows := _SUMS_OF_BLOCKS.get(key)) is None:
+            add_money(sums := Sums(), self.items_in(number))
+            if len(_SUMS_OF_BLOCKS) >= _MOST_SUMS_OF_BLOCKS:
+                _SUMS_OF_BLOCKS.clear()
+            rows = _SUMS_OF_BLOCKS[key] = [(name, sums.row_of(name)) for name in names & sums.rows.keys()]
+        return rows
 
 
 def _add_rows(sums: Sums, rows: _Rows) -> Generator[None]:

@@ -176,9 +176,7 @@ async def last_change(reads: Reads, account: str) -> int:
     if exchange.adjustments.records and exchange.adjustments.records[-1].made_at > max(times, default=0):
         last = Find("transfers", 1, from_time=max(times, default=0), to_time=now + 1, newest_first=True)
         of_ledger = FindLedger(account, None, holdings_of(reads, account), last)
-        times += [
-            line.place.timestamp for line in (await reads.history.ask(of_ledger, Lines, timeout_s=TIMEOUT_S)).lines
-        ]
+        times += [line.timestamp for line in (await reads.history.ask(of_ledger, Lines, timeout_s=TIMEOUT_S)).lines]
     return max(times, default=0)
 
 

@@ -1,6 +1,7 @@
 """Times as ISO 8601 text for people and spreadsheets, exact to the nanosecond in both directions."""
 
 import re
+from functools import lru_cache
 from typing import Final
 lazy from datetime import UTC, datetime, timedelta
 
@@ -20,6 +21,7 @@ _FRACTION: Final = re.compile(r"([T ][0-9]{2}:?[0-9]{2}:?[0-9]{2})[.,]([0-9]+)",
 _EXAMPLE: Final = "write a time such as 2026-11-30T16:00:00Z, or nanoseconds since the epoch"
 
 
+@lru_cache(maxsize=16)  # The rows of a log entry have the same time.
 def iso_time(timestamp: int) -> str:
     """Nanoseconds since the epoch as `2026-11-30T16:00:00.5Z`, with as many decimals as it needs."""
     seconds, nanoseconds = divmod(timestamp, _NS_PER_S)

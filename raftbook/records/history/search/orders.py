@@ -107,7 +107,7 @@ def find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
 
     def look_at(items: list[bytes]) -> None:
         found = ends_in(items, of_account)
-        ends.update((order_id, item) for _, item, order_id in found if order_id in wanted)
+        ends.update((end.note, end.item) for end in found if end.note in wanted)
 
     look_at(read_fresh(connection, parts))
     for order_id in wanted:

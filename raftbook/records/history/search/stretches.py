@@ -43,11 +43,11 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     for what in _KINDS:
         placed = FILTERS[what](items, Find(what, 0, accounts=accounts))
         if what == "orders":
-            found[what] = yield from with_acceptances(reader, [(item, order_id) for _, item, order_id in placed])
+            found[what] = yield from with_acceptances(reader, [(one.item, one.note) for one in placed])
         else:
-            found[what] = [FoundItem(item, note) for _, item, note in placed]
+            found[what] = [FoundItem(one.item, one.note) for one in placed]
         yield
-    lines = lines_in(items, reader.terms, lambda change: accounts is None or change.account in accounts)
+    lines = lines_in(items, reader.terms, accounts)
     if not items:
         return Stretch(max(cursor, question.cursor), question.last)
     last = place_of(items[-1])

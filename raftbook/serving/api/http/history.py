@@ -181,27 +181,33 @@ def _headers_of(page: Page | Lines) -> dict[str, str]:
 def _ledger_line(line: Line) -> Json:
     change = line.change
     json: Json = {
-        "log_index": line.place.log_index,
-        "timestamp": line.place.timestamp,
+        "log_index": line.log_index,
+        "timestamp": line.timestamp,
         "account": change.account,
         "asset": change.asset,
         "amount": number_text(change.amount),
         "balance": None if line.balance is None else number_text(line.balance),
         "cause": change.cause,
     }
-    names = {
-        "trade_id": line.trade_id,
-        "symbol": line.symbol,
-        "order_id": change.order_id,
-        "reference": line.reference,
-        "owner": line.owner,
-        "other_account": change.other_account,
-    }
-    if line.movement is not None:
-        names |= {name: getattr(line.movement, name) for name in ("adjustment_id", "explanation")}
-        if line.movement.cause is Cause.DIVIDEND:
-            names["dividend_asset"] = line.movement.dividend_asset
-    return json | {name: value for name, value in names.items() if value is not None}
+    for name, value in (
+        ("trade_id", line.trade_id),
+        ("symbol", line.symbol),
+        ("order_id", change.order_id),
+        ("reference", line.reference),
+        ("owner", line.owner),
+        ("other_account", change.other_account),
+    ):
+        if value is not None:
+            json[name] = value
+    if (moved := line.movement) is not None:
+        dividend_asset = moved.dividend_asset if moved.cause is Cause.DIVIDEND else None
+        more = {
+            "adjustment_id": moved.adjustment_id,
+            "explanation": moved.explanation,
+            "dividend_asset": dividend_asset,
+        }
+        json |= {name: value for name, value in more.items() if value is not None}
+    return json
 
 
 def _event_document(answer: FoundItem) -> Raw:
@@ -398,7 +404,6 @@ def fill_document(answer: FoundItem, reads: Reads) -> Json:
     """Returns one side of a trade, as the owner of the order sees it."""
     trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
     instrument = instruments_of(reads.state)[trade.symbol]
-    bought = (trade.taker_side is Side.BUY) == is_taker
     json: Json = {
         "trade_id": trade.trade_id,
         "log_index": trade.log_index,
@@ -407,7 +412,7 @@ def fill_document(answer: FoundItem, reads: Reads) -> Json:
         "account": trade.taker_account if is_taker else trade.maker_account,
         "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
         "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
-        "side": (Side.BUY if bought else Side.SELL).label,
+        "side": "buy" if (trade.taker_side is Side.BUY) == is_taker else "sell",
         "price": price_text(trade.price, instrument),
         "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
         "liquidity": "taker" if is_taker else "maker",

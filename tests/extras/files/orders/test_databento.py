@@ -1,5 +1,6 @@
 """The replay of a file of Databento has the book that the file describes."""
 
+import json
 from collections import Counter
 
 import pytest
@@ -23,7 +24,9 @@ def replay(rows):
         action, side, price, size, order_id, symbol, *_ = *row.split(), "ACME"
         text += f"1,{action},{side},{price}000000000,{size},{order_id},{symbol}\n"
     reader = OrderFileReader()
-    events = [event for line in reader.feed(text.encode()) + reader.finish() for event in matcher.answer(line)]
+    events = [
+        json.loads(event) for line in reader.feed(text.encode()) + reader.finish() for event in matcher.answer(line)
+    ]
     assert not [event for event in events if "rejected" in event["event"] or event.get("duplicate")]
     bids = [{int(price): int(size) for price, size in matcher.book(symbol)["bids"]} for symbol in symbols]
     return *bids, [int(event["quantity"]) for event in events if event["event"] == "trade"]

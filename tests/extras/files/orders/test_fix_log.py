@@ -99,5 +99,5 @@ def test_a_message_must_fit_the_assets_of_its_instrument(more, fits):
     matcher, units = Matcher(()), "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"
     for text in ("asset USD decimals=2", "asset A decimals=0", f"instrument ACME {units} base=A quote=USD"):
         matcher.execute(parse_command(text))
-    (answer,) = matcher.answer(*lines_of(f"{BUY}|{more}"))
+    (answer,) = map(json.loads, matcher.answer(*lines_of(f"{BUY}|{more}")))
     assert answer["reason"] == ("insufficient_funds" if fits else "malformed")
