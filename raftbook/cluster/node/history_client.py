@@ -12,6 +12,7 @@ import subprocess
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Protocol
 
@@ -47,6 +48,7 @@ from raftbook.records.history.worker.messages import (
     Missing,
     Notice,
     Progress,
+    Searching,
     Settings,
     Supply,
     Sync,
@@ -109,6 +111,17 @@ class Writer(Protocol):
     def is_closing(self) -> bool: ...
 
 
+@dataclass
+class _Asked:
+    """An open query. Each report of its search moves its `timeout` to `patience_s` from then."""
+
+    message: bytes
+    answer: asyncio.Future[msgspec.Raw]
+    timeout: asyncio.Timeout
+    patience_s: float
+    has_begun: bool = False
+
+
 class HistoryClient:
     """Runs the history process, restarts it, and sends it events and queries. Use it only on the node's event loop."""
 
@@ -136,7 +149,7 @@ class HistoryClient:
         self._waiting: deque[tuple[int, bytes]] = deque()
         """Messages that the process has not confirmed, with the log index of each."""
         self._waiting_bytes = 0
-        self._asked: dict[int, tuple[bytes, asyncio.Future[msgspec.Raw]]] = {}
+        self._asked: dict[int, _Asked] = {}
         self._queries = 0
         self._synced_index = 0
         self.write_ahead_index = 0
@@ -292,21 +305,21 @@ class HistoryClient:
     async def ask[AnswerT](self, query: Query, kind: type[AnswerT], *, timeout_s: float) -> AnswerT:
         """Send a query to the history, and return its answer as `kind`. It covers all applied entries that it needs.
 
-        Raises NotReadyError if no answer comes within `timeout_s`, for example while the history catches up. The
-        process then drops the query, as it does if the caller is cancelled.
+        Raises NotReadyError if the history neither answers nor searches for `timeout_s`, for example while it catches
+        up. The process then drops the query, as it does if the caller is cancelled.
         """
         if not isinstance(query, FindReferences) or query.wanted_index > self._told_index:
             self._tell()
         self._queries += 1
         number, message = self._queries, frame(Ask(self._queries, query))
         answer: asyncio.Future[msgspec.Raw] = self._loop.create_future()
-        self._asked[number] = message, answer
+        asked = self._asked[number] = _Asked(message, answer, asyncio.timeout(timeout_s), timeout_s)
         self._write(message)
         try:
-            async with asyncio.timeout(timeout_s):
+            async with asked.timeout:
                 return msgspec.msgpack.decode(await answer, type=kind)
         except TimeoutError:
-            reason = self.fault or "it is still catching up"
+            reason = self.fault or ("its search takes too long" if asked.has_begun else "it is still catching up")
             raise NotReadyError(f"the history of this node does not answer ({reason}); ask another node") from None
         finally:
             del self._asked[number]
@@ -426,8 +439,8 @@ class HistoryClient:
             self._tell(is_due=True)
             if self._settings.keep_days:
                 self._tell_time()
-            for asked, _ in self._asked.values():
-                writer.write(asked)
+            for asked in self._asked.values():
+                writer.write(asked.message)
             frames = Frames()
             while data := await reader.read(_READ_BYTES):
                 for body in frames.feed(data):
@@ -442,8 +455,13 @@ class HistoryClient:
     def _hear(self, message: FromHistory) -> None:
         if isinstance(message, Answered):
             self._is_confirmed = True
-            if message.number in self._asked and not (answer := self._asked[message.number][1]).done():
-                answer.set_result(message.answer)
+            if (asked := self._asked.get(message.number)) and not asked.answer.done():
+                asked.answer.set_result(message.answer)
+        elif isinstance(message, Searching):
+            for asked in map(self._asked.get, message.numbers):
+                if asked and not asked.answer.done():
+                    asked.has_begun = True
+                    asked.timeout.reschedule(self._loop.time() + asked.patience_s)
         elif isinstance(message, Kept):
             self._ends = 0
             while self._waiting and self._waiting[0][0] <= message.index:

@@ -5,6 +5,7 @@ A line with ">" goes to the process, and one with "<" comes from it. A line with
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -17,8 +18,10 @@ from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.lookups import FindExtent, Items
+from raftbook.records.history.worker import searches
 from raftbook.records.history.worker.messages import (
     Answered,
+    Ask,
     Confirmed,
     Crashed,
     Evidence,
@@ -31,6 +34,7 @@ from raftbook.records.history.worker.messages import (
     Missing,
     Notice,
     Progress,
+    Searching,
     Settings,
     Supply,
     Sync,
@@ -264,6 +268,35 @@ async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_it
     for call, reason in ((calls[0], "it is still catching up"), (calls[2], "locked")):
         with pytest.raises(NotReadyError, match=rf"\({reason}\); ask another node"):
             await call
+
+
+async def test_a_query_waits_beyond_its_timeout_while_its_search_goes_on():
+    async with Keeper(SimpleNamespace(note=lambda _: None)) as keeper:
+        slow, stalled, unbegun = (asyncio.create_task(keeper.ask(FindExtent(), tuple, timeout_s=2)) for _ in range(3))
+        await keeper.say(seconds=1)
+        for numbers in ([1, 2], [1], [1], [1, 2, 3], [1]):
+            await keeper.say(Searching(numbers), seconds=1)
+        await keeper.say(Answered(1, msgspec.Raw(encode([7]))))
+    assert await slow == (7,)
+    for call, reason in ((stalled, "its search takes too long"), (unbegun, "it is still catching up")):
+        with pytest.raises(NotReadyError, match=reason):
+            await call
+
+
+def test_the_history_reports_a_slow_search_twice_a_second(monkeypatch):
+    def slow_search(_reader, _question):
+        for _ in range(8):
+            clock.now += 0.3
+            yield
+
+    monkeypatch.setattr(searches, "answer", slow_search)
+    clock, sent = SimpleNamespace(now=0.0), []
+    queue = searches.Searches(sent.append, lambda: clock.now)
+    queue.add(Ask(4, FindExtent()))
+    queue.begin(Mock())
+    while queue.running:
+        queue.run_slice(is_repairing=False)
+    assert sent == [*[Searching([4])] * 4, Answered(4, msgspec.Raw(encode(None)))]
 
 
 async def test_a_stalled_history_sync_is_reported_as_overdue(story, monkeypatch):
