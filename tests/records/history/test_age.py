@@ -71,7 +71,7 @@ def test_fee_and_deposit_totals_match_the_ledgers_after_any_pruning(tmp_path, li
         with closing(live(tmp_path / str(life), played, numbers, ("remove", "remove", "expire"))) as store:
             index = max(store.extent.removed_up_to, store.index - numbers.choice((0, 9)))
             fees, came_in = Counter(), defaultdict(Counter)
-            for (at, _), change, *_ in lines:
+            for at, change in ((line.log_index, line.change) for line in lines):
                 if at <= store.index and change.cause.startswith("fee") and change.order_id is None:
                     fees[change.asset] += fine_units(*change.amount)
                 elif at <= index and change.cause in ("deposit", "withdraw", "transfer"):

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from contextlib import closing
+from copy import replace
 from random import Random
 
 import msgspec
@@ -50,7 +51,7 @@ def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=1
         lines = answered(store, msgspec.msgpack.decode(encode_plain(question), type=FindLedger))
         found += msgspec.msgpack.decode(encode_plain(lines), type=Lines).lines
         if (cursor := lines.cursor) is None:
-            return [line._replace(block=0, position=0) for line in (found[::-1] if page.get("newest_first") else found)]
+            return [replace(line, block=0, position=0) for line in (found[::-1] if page.get("newest_first") else found)]
 
 
 def true_ledgers(played: Played, path) -> dict[str, list[Line]]:
@@ -58,11 +59,11 @@ def true_ledgers(played: Played, path) -> dict[str, list[Line]]:
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         store.add(played.index, played.items())
         ledgers = {name: lines_of(store, name, holdings_of(played, name, played.index)) for name in ACCOUNTS}
-    waiting = sorted((line for lines in ledgers.values() for line in lines), key=lambda line: line.place)
+    waiting = sorted((line for lines in ledgers.values() for line in lines), key=lambda line: line.log_index)
     waiting.reverse()
     totals = Counter()
     for index, balances in played.balances.items():
-        while waiting and waiting[-1].place.log_index == index:
+        while waiting and waiting[-1].log_index == index:
             line = waiting.pop()
             account, asset, amount, *_ = line.change
             totals[account, asset] += amount.mantissa
@@ -126,11 +127,11 @@ def test_a_ledger_with_history_gaps_never_shows_a_wrong_balance(tmp_path, seed, 
                 found = lines_of(store, account, holdings_of(played, account, index), asset, **page)
                 expected, kept = [], {*found}
                 for line in true[account]:
-                    at, time = line.place
+                    at, time = line.log_index, line.timestamp
                     if at <= index and time >= since and asset in (None, line.change.asset):
                         lacks_before = any(after < min(at, up_to) for after, up_to in holes)
                         lacks_after = any(up_to >= at for _, up_to in holes)
-                        one = line._replace(balance=None) if lacks_before and lacks_after else line
+                        one = replace(line, balance=None) if lacks_before and lacks_after else line
                         if one in kept or not any(after < at <= up_to for after, up_to in holes):
                             expected.append(one)
                 assert found == expected, (life, account, extent)
@@ -158,7 +159,7 @@ def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_i
                 rows = msgspec.msgpack.decode(answer, type=Balances).rows
                 found = rows and [tuple(msgspec.json.decode(row).values()) for row in rows]
                 lines = [line for name in names for line in true[name] if asset in (None, line.change.asset)]
-                last = {line.change[:2]: line.balance for line in lines if line.place.timestamp < before}
+                last = {line.change[:2]: line.balance for line in lines if line.timestamp < before}
                 earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
                 later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
                 is_whole_before = all(later <= after for after, _ in holes)

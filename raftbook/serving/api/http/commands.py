@@ -552,7 +552,8 @@ async def _submit_many(service: NodeExchangeService, request: Request, query: Qu
     if stamp is not None:
         allowed, errors = with_refusals(caller, allowed, errors), {}
     warnings = ReportWarnings(service.reads, caller, allowed)
-    reports = await service.submit(caller, allowed, wait_s, warnings.look_at_receivers, stamp) if allowed else ()
+    look = warnings.look_at_receivers if wait_s else lambda: None  # A pending report has no warning.
+    reports = await service.submit(caller, allowed, wait_s, look, stamp) if allowed else ()
     writer = service.writer(caller)
     reports = [checked_cancel(service.reads.state, caller, *both) for both in zip(allowed, reports, strict=True)]
     told: list[execution.Report | Json | Callable[[], Json]] = [*reports]
