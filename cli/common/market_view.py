@@ -15,10 +15,12 @@ from raftbook.engine.instrument.listing import Fees
 from raftbook.engine.markets.questions import symbols_added
 from raftbook.engine.trading.matching import waits_for_uncross
 from raftbook.engine.trading.triggers import await_trigger
+from raftbook.errors import ProblemError
 from raftbook.formats.json import command_from_fields
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.commands import (
     NO_QUANTITY,
+    OF_MONEY,
     TAIL,
     AddInstrument,
     AddQuestion,
@@ -54,6 +56,7 @@ from raftbook.vocabulary.types import (
 )
 lazy from raftbook.client import RaftbookClient
 
+_MOST_LOOKUPS: Final = 1_000
 _NAMES_OF_ORDERS: Final = ("order_id", "client_order_id", "client_list_id")
 
 
@@ -63,7 +66,8 @@ class MarketView(NamedTuple):
     `books` maps a symbol to its order-by-order (L3) book, and `last_prices` to its last trade price. `accounts` are the
     accounts that the commands name, and `orders` are their orders in every status. `balances` and `positions` are also
     theirs, and are filled only if assets are involved. `limits` has `set_account_limits` fields for the venue and them.
-    `holds` are the open holds of the accounts for which a command makes or ends one.
+    `holds` are the open holds of the accounts for which a command makes or ends one. If all commands are payments, the
+    view needs no orders, positions, fees or limits of accounts.
 
     `unsized_exits` has (account, client order id) of the exit orders of lists that are entered without a quantity. It
     is taken from the commands, because the API does not show this.
@@ -119,8 +123,9 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     cluster: Mapping[str, Any] = await client.cluster()
     parts = [part for command in commands for part in (command, *getattr(command, "legs", ()))]
     accounts = {str(account) for part in parts if (account := getattr(part, "account", None)) is not None}
+    traders = [] if all(isinstance(command, OF_MONEY) for command in commands) else sorted(accounts)
     orders: list[Any] = []
-    for account in sorted(accounts):
+    for account in traders:
         orders += await client.orders(account=account, status="all")
     instruments: Sequence[Mapping[str, Any]] = await client.instruments()
     first_index = client.log_index
@@ -154,10 +159,12 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
             if order.quantity == NO_QUANTITY
         },
     )
-    view = view._replace(limits=await _limits_of(client, cluster, sorted(accounts)))
+    view = view._replace(limits=await _limits_of(client, cluster, traders))
     if is_gateway:
         return view
-    view = view._replace(accounts=[await client.account(account, ended=0) for account in sorted(accounts)])
+    listed = None if traders else await _listed_accounts(client, accounts)
+    if listed is None:
+        view = view._replace(accounts=[await client.account(account, ended=0) for account in sorted(accounts)])
     is_about_money = any(hasattr(part, "asset") or getattr(part, "quote_asset", None) for part in parts)
     with_holds = {one.account for one in commands if isinstance(one, Hold | Capture | Release)}
     with_holds |= {leg.account for leg in parts if isinstance(leg, Leg) and leg.hold is not None}
@@ -165,12 +172,26 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
         view = view._replace(holds=[hold for name in sorted(with_holds) for hold in await client.holds(account=name)])
     if not is_about_money and not with_holds and not any("quote_asset" in instrument for instrument in instruments):
         return view
-    holders = sorted(accounts) if any("cap_price" in instrument for instrument in instruments) else []
+    if listed is not None:
+        balances = [balance for account in listed for balance in account["balances"]]
+        return view._replace(accounts=listed, assets=await client.assets(), balances=balances)
+    holders = traders if any("cap_price" in instrument for instrument in instruments) else []
     return view._replace(
         positions=[position for account in holders for position in await client.positions(account=account)],
         assets=await client.assets(),
         balances=[balance for account in sorted(accounts) for balance in await client.balances(account=account)],
     )
+
+
+async def _listed_accounts(client: RaftbookClient, names: Collection[str]) -> list[Mapping[str, Any]] | None:
+    """Returns these accounts with their balances, from one list. None if they are few, or the key is no admin's."""
+    try:
+        if len(names) > _MOST_LOOKUPS:
+            return [account for account in await client.accounts() if account["account"] in names]
+    except ProblemError as problem:
+        if problem.code != "forbidden":
+            raise
+    return None
 
 
 async def _limits_of(
@@ -321,7 +342,7 @@ def _give_money(exchange: Exchange, view: MarketView) -> None:
         contract.set_position(position, quantity, _units(held["paid"], settlement.quote_decimals))
     for account in view.accounts:
         exchange.keep_account(AccountRecord(account["account"], AccountStatus[account["status"].upper()]))
-        for fees in account["fees"]:
+        for fees in account.get("fees", ()):
             settlement = exchange.books[fees["symbol"]].listing.settlement
             assert settlement is not None, "only instruments with assets have fees"
             rates = (_units(fees[name], FEE_DECIMALS) for name in ("maker_fee", "taker_fee"))

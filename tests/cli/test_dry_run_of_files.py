@@ -191,3 +191,13 @@ def test_no_row_of_a_table_is_paid_if_one_does_not_fit_its_asset(both, row, faul
         for result in both(url, f"{payroll('alice')}{row}\n", "--op transfer"):
             assert (result.exit_code, "accepted" in result.output) == (2, False)
             assert fault in result.stderr
+
+
+@pytest.mark.parametrize("key", [ADMIN, key_of(Role.MONEY, "money001")], ids=["one list", "each account"])
+def test_a_dry_run_of_many_payers_knows_their_money_and_their_status(both, monkeypatch, key):
+    monkeypatch.setattr("cli.common.market_view._MOST_LOOKUPS", 2)
+    block = {"op": "set_account_status", "account": "alice", "status": "blocked"}
+    text = "account,asset,amount,reference\nboss,EUR,900,a\nboss,EUR,1,b\nalice,EUR,1,a\nnew,EUR,1,a\n"
+    with served_node(*EMPLOYED, block, creation_of(key_of(Role.MONEY, "money001"), "*"), admin=ADMIN) as url:
+        found = [*map(outcomes, both(url, text, "--op withdraw", key))]
+    assert found == [["accepted", "insufficient_funds", "account_blocked", "insufficient_funds"]] * 2
