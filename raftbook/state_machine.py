@@ -23,8 +23,8 @@ from raftbook.engine.exchange import Exchange
 from raftbook.engine.state.event_writer import TRADES_KEPT
 from raftbook.errors import SnapshotError
 from raftbook.tape.blocks import Blocks
-from raftbook.vocabulary import decode_snapshot, encode_snapshot
 from raftbook.vocabulary.event_bytes import EVENTS_VERSION, decode_plain, encode_event, write_array_head
+from raftbook.vocabulary.snapshot_bytes import decode_snapshot, encode_snapshot
 from raftbook.vocabulary.snapshot_rows import TradesRow, read_row
 from raftbook.vocabulary.types import MAX_INTEGER, EventKind
 

@@ -31,7 +31,9 @@ CONSUMERS = {"all", "any", "dict", "list", "max", "min", "next", "set", "sorted"
 def test_the_engine_the_vocabulary_and_the_state_machine_are_marked_for_compiling():
     modules = [*PROJECT_ROOT.glob("raftbook/engine/**/*.py"), *PROJECT_ROOT.glob("raftbook/vocabulary/*.py")]
     plain = {module.stem for module in modules if str(module.relative_to(PROJECT_ROOT)) not in SOURCES}
-    assert plain == {*DECLARATIONS, "yielding", "by_symbol", "stamps"}, f"begin the file with {hatch_build.MARK!r}"
+    assert plain == {*DECLARATIONS, "yielding", "by_symbol", "stamps", "__init__"}, (
+        f"begin the file with {hatch_build.MARK!r}"
+    )
     assert "raftbook/state_machine.py" in SOURCES
 
 

@@ -35,8 +35,6 @@ from raftbook.client.values.own_ids import AccountLike, IdLike, with_text_ids
 from raftbook.client.values.plain_values import plain
 from raftbook.client.values.tables import BookTable, IncompleteWarning, Table, documents_of, table_of
 from raftbook.errors import ProblemError, UnreachableError
-from raftbook.notary.handovers import handovers_in
-from raftbook.notary.voters import Voters
 from raftbook.vocabulary.types import MAX_ENDED
 lazy from raftbook.client.values.documents import (
     Account,
@@ -74,6 +72,8 @@ lazy from raftbook.client.values.documents import (
     Trade,
     Usage,
 )
+lazy from raftbook.notary.handovers import handovers_in
+lazy from raftbook.notary.voters import Voters
 
 DIGEST_WAIT_S: Final = 600.0
 """The extra time that the client allows a node to compute the digest of its state. A snapshot may take as long."""

@@ -51,7 +51,6 @@ from raftbook.engine.timers import run_timers
 from raftbook.engine.trading.auction import indication
 from raftbook.engine.trading.level5 import Level5, level5_of
 from raftbook.errors import LevelUnknownError
-from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import HEAD_SIZES
 from raftbook.vocabulary.codes import (
     AUCTION,
@@ -65,6 +64,8 @@ from raftbook.vocabulary.codes import (
 from raftbook.vocabulary.command_bytes import (
     WITH_ANSWERS,
     WITH_RECORDS,
+    decode_command,
+    encode_command,
     encode_logged,
     fault_of_form,
     field_count,

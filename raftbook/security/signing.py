@@ -30,8 +30,8 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 from urllib.parse import parse_qsl
 
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 lazy from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from raftbook.errors import InvalidKeyError

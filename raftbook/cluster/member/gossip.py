@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from raftbook.cluster.intake import Intake
-from raftbook.vocabulary import RawRun
+from raftbook.vocabulary.entry_bytes import RawRun
 
 SPREAD_AFTER_S: Final = 0.25
 REPEAT_AFTER_S: Final = 1.0

@@ -19,7 +19,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from raftbook.cluster.intake import Intake
-from raftbook.vocabulary import RawRun
+from raftbook.vocabulary.entry_bytes import RawRun
 
 MIN_COMMANDS_AFTER_CUT: Final = 256
 

@@ -19,7 +19,6 @@ from raftbook.engine.orders.order_commands import (
 )
 from raftbook.engine.orders.replace_commands import replace_order
 from raftbook.engine.trading.mass_endings import cancel_groups
-from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.codes import (
     CANCEL_ORDER,
     CANCEL_REJECTED,
@@ -34,7 +33,7 @@ from raftbook.vocabulary.codes import (
     SESSION_FORGOTTEN,
     SESSION_REJECTED,
 )
-from raftbook.vocabulary.command_bytes import decode_of_session
+from raftbook.vocabulary.command_bytes import decode_command, decode_of_session
 from raftbook.vocabulary.commands import (
     NOT_OF_SESSION,
     CancelAll,

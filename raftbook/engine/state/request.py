@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.book.order import Order
 from raftbook.engine.book.terms import OrderRequest, OrderTerms, tail_of
-from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.cbor import (
     ARRAY,
     FALSE,
@@ -49,7 +48,7 @@ from raftbook.vocabulary.codes import (
     SELL,
     or_none,
 )
-from raftbook.vocabulary.command_bytes import COMMAND_VERSION
+from raftbook.vocabulary.command_bytes import COMMAND_VERSION, decode_command, encode_command
 from raftbook.vocabulary.commands import FIELD_COUNTS, FROZEN_FIELDS, NO_QUANTITY, CancelOrder, NewOrder, ReplaceOrder
 from raftbook.vocabulary.types import (
     CLIENT_ORDER_IDS,
