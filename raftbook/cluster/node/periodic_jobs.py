@@ -26,7 +26,7 @@ LENDING_TICKS: Final = 1_200
 """The most ticks (5 minutes) for which a node that starts on a full disk lets its history use the disk reserve."""
 
 
-class Parts(Protocol):
+class NodeParts(Protocol):
     """What the jobs need of the node (service.py)."""
 
     history: HistoryClient
@@ -40,7 +40,7 @@ class Parts(Protocol):
 class PeriodicJobs:
     def __init__(
         self,
-        parts: Parts,
+        parts: NodeParts,
         node_id: str,
         member: Member,
         loop: NodeLoop,

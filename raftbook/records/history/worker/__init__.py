@@ -19,7 +19,7 @@ Only the operator's limits delete past trades. The table lists all code that del
 | place | why nothing else is lost |
 |---|---|
 | `Limits.enforce`, and a copy that exceeds `max_bytes` | they apply the operator's limits, and report each removal |
-| `Confirmation` removes what is not shown to match the log | that part is set aside, until it is shown to match |
+| `Confirmer` removes what is not shown to match the log | that part is set aside, until it is shown to match |
 | `Repair` | the damaged bytes are set aside, until their entries are restored |
 | `HistoryFile.replace_by_copy` | the copy has all items of the file, and is on the disk |
 | `Store.inherit` | the file has no items |

@@ -11,7 +11,7 @@ from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.history_file import HistoryFile
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import Sync, Synced
-from raftbook.records.history.worker.reports import Reports
+from raftbook.records.history.worker.reports import Reporter
 from raftbook.records.history.worker.searches import Searches
 
 _SYNC_WAITS_S: Final = 10.0
@@ -23,7 +23,7 @@ _BLOCKED_S: Final = 30.0
 @dataclass
 class Checkpoints:
     _file: HistoryFile
-    _reports: Reports
+    _reporter: Reporter
     _limits: Limits
     _searches: Searches
     _clock: Callable[[], float]
@@ -55,7 +55,7 @@ class Checkpoints:
             self._deadline = inf
 
     def retry_if_blocked(self, store: Store) -> None:
-        if self._reports.is_failing(Job.HISTORY_CHECKPOINT):
+        if self._reporter.is_failing(Job.HISTORY_CHECKPOINT):
             self._checkpoint(store)
 
     def _sync(self, store: Store, sync: Sync) -> bool:
@@ -73,7 +73,7 @@ class Checkpoints:
         is_done = self._checkpoint(store)
         self._deadline = inf if is_done else min(self._deadline, self._clock() + _SYNC_WAITS_S)
         if (
-            self._reports.is_failing(Job.HISTORY_CHECKPOINT)
+            self._reporter.is_failing(Job.HISTORY_CHECKPOINT)
             and self._relied_index < sync.index
             and self._limits.has_room()
         ):
@@ -82,21 +82,21 @@ class Checkpoints:
         return is_done
 
     def _report_synced(self, index: int) -> None:
-        self._reports.send(Synced(index, self._relied_index if self._relied_index and self._limits.has_room() else 0))
+        self._reporter.send(Synced(index, self._relied_index if self._relied_index and self._limits.has_room() else 0))
 
     def _checkpoint(self, store: Store) -> bool:
         """Tries to empty SQLite's write-ahead file into the database. Alerts if another program keeps blocking it."""
         if store.file.checkpoint():
             quarantine.end_reliance(self._file.path)
             self._blocked_at, self._relied_index = inf, 0
-            self._reports.job(Job.HISTORY_CHECKPOINT)
+            self._reporter.job(Job.HISTORY_CHECKPOINT)
             return True
-        if not self._searches.running and not self._reports.is_failing(Job.HISTORY_CHECKPOINT):
+        if not self._searches.running and not self._reporter.is_failing(Job.HISTORY_CHECKPOINT):
             self._blocked_at = min(self._blocked_at, self._clock())
             if self._clock() > self._blocked_at + _BLOCKED_S:
                 cause = (
                     f"another program keeps reading {self._file.path}, such as a backup, or a shell or a BI tool with "
                     "an open transaction; end that, since the log and the write-ahead file grow meanwhile"
                 )
-                self._reports.job(Job.HISTORY_CHECKPOINT, cause)
+                self._reporter.job(Job.HISTORY_CHECKPOINT, cause)
         return False

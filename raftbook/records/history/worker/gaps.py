@@ -13,12 +13,12 @@ from raftbook.records.history.store import Store
 from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.adopted import ADOPTED_NAME, with_adopted
 from raftbook.records.history.worker.gap_fill import GapFill
-from raftbook.records.history.worker.history_file import HistoryFile, Page
+from raftbook.records.history.worker.history_file import HistoryFile, SuppliedPage
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import Missing, Notice, Supply
 from raftbook.records.history.worker.reference_searches import ReferenceSearches
 from raftbook.records.history.worker.repair import Repair
-from raftbook.records.history.worker.reports import Reports
+from raftbook.records.history.worker.reports import Reporter
 
 _FETCH_RETRY_S: Final = 2.0
 """The pause between two requests to other nodes for log entries that this history lacks."""
@@ -29,7 +29,7 @@ _COPY_RETRY_S: Final = 60.0
 @dataclass
 class Gaps:
     _file: HistoryFile
-    _reports: Reports
+    _reporter: Reporter
     _limits: Limits
     _repair: Repair
     _references: ReferenceSearches
@@ -55,7 +55,7 @@ class Gaps:
             self._references.distrust(store, gaps)
             store.add_gaps(gaps)
             event = "the history lacks trades, as after its files were copied while a node ran; it names a gap"
-            self._reports.send(Notice(event, {"after": gaps[0].after, "up_to": gaps[-1].up_to}))
+            self._reporter.send(Notice(event, {"after": gaps[0].after, "up_to": gaps[-1].up_to}))
 
     def delays_retention(self, store: Store) -> bool:
         """Whether retention should wait for one attempt to fetch the oldest missing entries from peers.
@@ -81,8 +81,8 @@ class Gaps:
             if self._repair.damage or self._limits.needs_copy(store):
                 self._begin(store, Span(0, 0))
             elif not gaps:
-                self._reports.job(Job.HISTORY_COPY)
-                self._reports.job(Job.HISTORY_ADOPTION)
+                self._reporter.job(Job.HISTORY_COPY)
+                self._reporter.job(Job.HISTORY_ADOPTION)
                 self._adoption_fault = ""
             if self._gap_fill is None:
                 self._ask_for_lacking(store)
@@ -119,10 +119,10 @@ class Gaps:
             fault = str(error)
         if fault != self._adoption_fault:
             self._adoption_fault = fault
-            self._reports.job(Job.HISTORY_ADOPTION, fault)
+            self._reporter.job(Job.HISTORY_ADOPTION, fault)
         return items
 
-    def supplied(self, store: Store, missing: Missing, page: Page) -> None:
+    def supplied(self, store: Store, missing: Missing, page: SuppliedPage) -> None:
         self._file.stop_asking()
         if self._gap_fill is not None:
             self._gap_fill.supplied((page.through, page.items) if page.is_next else None)
@@ -144,14 +144,14 @@ class Gaps:
             self._next_step_at = self._clock() + _COPY_RETRY_S
             event = "the history needs room for a copy of its file, to fill a gap or to get smaller"
             needs = f"the disk needs {self._limits.needed_bytes(size_bytes):,} free bytes for that; free some space"
-            self._reports.send(Notice(event, {"size_bytes": size_bytes, "fix": needs}))
-            self._reports.job(Job.HISTORY_COPY, needs)
+            self._reporter.send(Notice(event, {"size_bytes": size_bytes, "fix": needs}))
+            self._reporter.job(Job.HISTORY_COPY, needs)
 
     def give_up(self, cause: str) -> None:
         """Deletes an unfinished copy, and reports why."""
         if self._gap_fill is not None:
             self.stop(_COPY_RETRY_S)
-            self._reports.job(Job.HISTORY_COPY, cause)
+            self._reporter.job(Job.HISTORY_COPY, cause)
 
     def stop(self, pause_s: float = 0.0) -> None:
         if self._gap_fill is not None:
@@ -175,10 +175,10 @@ class Gaps:
         if not is_checkpointed:
             self._repair.note_file_aside()
         self._file.replace_by_copy(is_checkpointed=is_checkpointed)
-        self._reports.job(Job.HISTORY_COPY)
+        self._reporter.job(Job.HISTORY_COPY)
         if self._repair.damage:
             self._repair.end(self._repair.damage)
         elif gap_fill.gap.after < gap_fill.gap.up_to and not gap_fill.hidden_gaps:
-            self._reports.send(Notice("a gap of the history is filled", gap_fill.gap._asdict()))
+            self._reporter.send(Notice("a gap of the history is filled", gap_fill.gap._asdict()))
         else:
             self._next_step_at = self._clock() + _COPY_RETRY_S

@@ -21,7 +21,7 @@ from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import Found, Missing, Notice, Settings
 from raftbook.records.history.worker.reference_searches import ReferenceSearches
-from raftbook.records.history.worker.reports import Reports
+from raftbook.records.history.worker.reports import Reporter
 from raftbook.records.history.worker.unconfirmed_tail import UnconfirmedTail
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -29,7 +29,7 @@ _COPY_NAME: Final = "copy.sqlite"
 _MARKS_SENT: Final = 8
 
 
-class Page(NamedTuple):
+class SuppliedPage(NamedTuple):
     """The reply to a request for missing entries, unpacked."""
 
     items: list[bytes]
@@ -49,12 +49,12 @@ class HistoryFile:
         settings: Settings,
         terms: TermsCache,
         limits: Limits,
-        reports: Reports,
+        reporter: Reporter,
         references: ReferenceSearches,
         before_close: Callable[[], None],
     ) -> None:
         self._settings, self._terms, self._limits = settings, terms, limits
-        self._reports, self._references, self._before_close = reports, references, before_close
+        self._reporter, self._references, self._before_close = reporter, references, before_close
         self.path = Path(settings.folder) / HISTORY_NAME
         self.copy_path = self.path.with_name(_COPY_NAME)
         self.store: Store | None = None
@@ -89,20 +89,21 @@ class HistoryFile:
             last = store.last_place()
             marks = sorted(mark for mark in store.marks().items() if mark[0] < store.index)[-_MARKS_SENT:]
             inode = self.path.stat().st_ino
+            fitting_bytes = None if self._inode else self._limits.fitting_bytes(store)  # Only at the first opening.
         except BaseException:
             store.close()
             raise
-        is_first, self.is_confirmed = not self._inode, self.is_confirmed and inode == self._inode
+        self.is_confirmed &= inode == self._inode
         self.store, self._inode = store, inode
         if store.index and not self.is_confirmed:
             last_time = 0 if last is None else last.timestamp
             self.tail = UnconfirmedTail(Found(store.index, store.digest, last_time, tuple(marks)))
-        if is_first and (fitting_bytes := self._limits.fitting_bytes(store)) is not None:
+        if fitting_bytes is not None:
             fix = "lower max_bytes in [history], or add space; trading stops before the history fills the disk"
             details: dict[str, int | str] = {"max_bytes": self._settings.most_bytes, "room_bytes": fitting_bytes}
-            self._reports.send(Notice("the history's limit does not fit on this disk", {**details, "fix": fix}))
+            self._reporter.send(Notice("the history's limit does not fit on this disk", {**details, "fix": fix}))
         if self.tail is not None:
-            self._reports.send(self.tail.found)
+            self._reporter.send(self.tail.found)
         return store
 
     def open_store(self, path: Path, like: Store | None = None) -> Store:
@@ -131,7 +132,7 @@ class HistoryFile:
 
     def close_if_gone(self) -> None:
         if not self.path.exists() or self.path.stat().st_ino != self._inode:
-            self._reports.job(Job.HISTORY_FILE, f"{self.path} was deleted or replaced by another program")
+            self._reporter.job(Job.HISTORY_FILE, f"{self.path} was deleted or replaced by another program")
             self.is_confirmed = False
             self.close()
             quarantine.delete(self.path, ("-wal", "-shm"))
@@ -160,12 +161,12 @@ class HistoryFile:
 
     def ask_for(self, missing: Missing) -> None:
         self.missing = missing
-        self._reports.missing(missing)
+        self._reporter.missing(missing)
 
     def stop_asking(self) -> None:
         self.missing = None
 
-    def unpack(self, missing: Missing, items: Items) -> Page:
+    def unpack(self, missing: Missing, items: Items) -> SuppliedPage:
         try:
             found = decompress(items.items, items.item_count)
             remains = msgspec.msgpack.decode(inflate(items.remains), type=RetainedTotals) if items.remains else None
@@ -173,7 +174,9 @@ class HistoryFile:
             found, remains, items = [], None, Items(missing.up_to + 1, missing.up_to, 0, b"")
         if remains is not None:
             quarantine.leave_to_operator(self.path.parent, Span(missing.after, remains.up_to))
-        return Page(found, items.through, items.complete_from, items.complete_from <= missing.after + 1, remains)
+        return SuppliedPage(
+            found, items.through, items.complete_from, items.complete_from <= missing.after + 1, remains
+        )
 
 
 def size_on_disk(path: Path | str) -> int:

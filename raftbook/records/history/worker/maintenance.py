@@ -16,7 +16,7 @@ from raftbook.records.history.store import Store
 from raftbook.records.history.worker.gaps import Gaps
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import Notice
-from raftbook.records.history.worker.reports import Reports
+from raftbook.records.history.worker.reports import Reporter
 from raftbook.records.history.worker.searches import Searches
 
 _INDEX_RETRY_S: Final = 60.0
@@ -42,7 +42,7 @@ class BoundaryScan:
 
 @dataclass
 class Maintenance:
-    _reports: Reports
+    _reporter: Reporter
     _limits: Limits
     _searches: Searches
     _gaps: Gaps
@@ -73,7 +73,7 @@ class Maintenance:
             store.upkeep.recount()
         elif store.upkeep.is_converted or self._searches.running or self._gaps.is_copying:
             if store.upkeep.is_converted:
-                self._reports.job(Job.HISTORY_INDEX)
+                self._reporter.job(Job.HISTORY_INDEX)
             self._next_step_at = now
             return False
         elif self._limits.allows(needs := self._limits.conversion_needs(store)):
@@ -86,13 +86,13 @@ class Maintenance:
                 "the conversion of the history waits for room; nothing is lost", **needs._asdict(), fix=fix
             )
             wanted = f"`max_bytes = {needs.max_bytes}` under [history], and {needs.free_bytes:,} free bytes on the disk"
-            self._reports.job(Job.HISTORY_INDEX, f"the file of an earlier release needs {wanted}")
+            self._reporter.job(Job.HISTORY_INDEX, f"the file of an earlier release needs {wanted}")
             return False
-        self._reports.job(Job.HISTORY_INDEX)
+        self._reporter.job(Job.HISTORY_INDEX)
         self._next_step_at = now
         return True
 
     def _report_conversion(self, event: str, **details: int | str) -> None:
         if event != self._conversion_notice:
             self._conversion_notice = event
-            self._reports.send(Notice(event, details))
+            self._reporter.send(Notice(event, details))

@@ -82,7 +82,7 @@ class ReferenceSearches:
             self._index.close()
         self._index = None
 
-    def doubt(self, store: Store) -> None:
+    def set_aside_with(self, store: Store) -> None:
         """Sets the index aside with a history of an unknown log, unless its proof can show where it belongs."""
         with self._reporting():
             if not self._index_of(store).has_proof:

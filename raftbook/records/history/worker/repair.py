@@ -16,7 +16,7 @@ from raftbook.records.history.store import Store
 from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.history_file import HistoryFile, size_on_disk
 from raftbook.records.history.worker.limits import Limits
-from raftbook.records.history.worker.reports import Reports
+from raftbook.records.history.worker.reports import Reporter
 from raftbook.records.history.worker.searches import Searches
 
 _READ_ATTEMPTS: Final = 3
@@ -32,7 +32,7 @@ class Repair:
     """Repairs the closed file in steps. If the file can stay in use, it sets `damage`, and gaps.py copies the file."""
 
     _file: HistoryFile
-    _reports: Reports
+    _reporter: Reporter
     _limits: Limits
     _searches: Searches
     _clock: Callable[[], float]
@@ -66,7 +66,7 @@ class Repair:
         if isinstance(error, DamagedBlockError) or self._failed_reads >= _READ_ATTEMPTS:
             self._steps, self._step_count = self._repairing(error), 0
         else:
-            self._reports.set_fault(f"a read has failed, and is tried again ({error}): {self._file.path}")
+            self._reporter.set_fault(f"a read has failed, and is tried again ({error}): {self._file.path}")
 
     def step(self) -> None:
         self._failed_at = self._clock()
@@ -76,7 +76,7 @@ class Repair:
             self._step_count += 1
             if self._step_count > self._max_step_count:
                 self._max_step_count = self._step_count
-                self._reports.progress()
+                self._reporter.progress()
 
     def _repairing(self, error: DamagedFileError) -> Generator[bool]:
         if not (isinstance(error, DamagedBlockError) and self._lose_block(error)):
@@ -89,9 +89,11 @@ class Repair:
                     f"it is damaged ({error}), and the repair needs {size_bytes:,} more free bytes on the disk; "
                     "free them before any restart, since the history may be unable to store new entries"
                 )
-                self._reports.job(Job.HISTORY_REPAIR, cause)
+                self._reporter.job(Job.HISTORY_REPAIR, cause)
                 raise OSError(errno.ENOSPC, cause)
-            self._reports.job(Job.HISTORY_REPAIR, f"{self._file.path} is damaged ({error}); wait for the repair to end")
+            self._reporter.job(
+                Job.HISTORY_REPAIR, f"{self._file.path} is damaged ({error}); wait for the repair to end"
+            )
             if self._file.is_confirmed and not self.damage:
                 self.damage = str(error)
                 return
@@ -104,8 +106,8 @@ class Repair:
         self.end(str(error))
 
     def end(self, damage: str) -> None:
-        self._reports.job(Job.HISTORY_REPAIR)
-        self._reports.job(Job.HISTORY_FILE, f"{self._file.path} was damaged ({damage}); check the disk")
+        self._reporter.job(Job.HISTORY_REPAIR)
+        self._reporter.job(Job.HISTORY_FILE, f"{self._file.path} was damaged ({damage}); check the disk")
         self._failed_reads = self._max_step_count = 0
         self.damage, self.kept_aside = "", None
         self._after_repair()
@@ -143,7 +145,7 @@ class Repair:
         """Deletes the damaged data whose entries are restored, and reports the rest. The history must be current."""
         kept = quarantine.delete_restored(self._file.path.parent, store)
         if not kept:
-            self._reports.job(Job.HISTORY_RESTORING)
+            self._reporter.job(Job.HISTORY_RESTORING)
         elif kept != self.kept_aside:
             files = f"{kept[0]} and {len(kept) - 1} more beside it" if kept[1:] else kept[0]
             ways = (
@@ -153,5 +155,5 @@ class Repair:
             fix = f"{ways}, or move the damaged data away to accept the loss"
             if kept[0].name.endswith(quarantine.UNKNOWN):
                 fix = f"it may hold entries that the history lacks; if there is a gap, {ways}; then move the file away"
-            self._reports.job(Job.HISTORY_RESTORING, f"the damaged data is kept in {files}; {fix}")
+            self._reporter.job(Job.HISTORY_RESTORING, f"the damaged data is kept in {files}; {fix}")
         self.kept_aside = kept

@@ -22,7 +22,7 @@ _REMOVALS_S: Final = 60.0
 
 
 @dataclass
-class Reports:
+class Reporter:
     _write: Callable[[bytes], None]
     _limits: Limits
     _clock: Callable[[], float]
