@@ -119,7 +119,7 @@ def money_totals(state: State) -> MoneyTotals:
     """
     exchange = state.exchange
     totals = MoneyTotals(
-        Counter(exchange.funds.came_in), Counter(), Counter(), Counter(exchange.funds.credit), Counter()
+        Counter(exchange.funds.net_deposits), Counter(), Counter(), Counter(exchange.funds.credit), Counter()
     )
     for book in exchange.catalog.contracts.values():
         if (settlement := book.listing.settlement) is not None and settlement.contract is not None:

@@ -24,16 +24,16 @@ class Valuation:
         self._unpriced: set[str] = set()
         self._lacks_history = False
 
-    def add(self, account: str, held: Held, came_in: Mapping[str, int] | None) -> None:
-        """Adds an account. `came_in` is its net deposits and transfers in fine units by asset, or None if unknown."""
+    def add(self, account: str, held: Held, net_deposits: Mapping[str, int] | None) -> None:
+        """Adds an account. `net_deposits` include its transfers, in fine units by asset. None means unknown."""
         amounts = self._prices.amounts(held)
-        if account in self._left_out or not (any(amounts.values()) or came_in):
+        if account in self._left_out or not (any(amounts.values()) or net_deposits):
             return
         value, unpriced = self._prices.worth(amounts)
-        profit, traded = self._prices.profit(held, came_in or {})
-        self._lacks_history |= came_in is None
+        profit, traded = self._prices.profit(held, net_deposits or {})
+        self._lacks_history |= net_deposits is None
         self._unpriced.update(unpriced, traded)
-        known = None if came_in is None or traded else profit
+        known = None if net_deposits is None or traded else profit
         row = account, value, known, tuple(unpriced)
         heappush(self._by_value, (-value, *row))
         if known is not None:

@@ -251,13 +251,13 @@ class Prices:
         unpriced = sorted(asset for asset, amount in amounts.items() if amount and asset not in self._prices)
         return Worth((2 * total + self._unit) // (2 * self._unit), unpriced)
 
-    def profit(self, held: Held, came_in: Mapping[str, int]) -> Worth:
-        """Returns the profit compared with just keeping `came_in`, the net deposits.
+    def profit(self, held: Held, net_deposits: Mapping[str, int]) -> Worth:
+        """Returns the profit compared with just keeping the `net_deposits`.
 
         The figure is not reliable if the result lists anything as `unpriced`.
         """
         amounts = self.amounts(held)
-        amounts.subtract(came_in)
+        amounts.subtract(net_deposits)
         return self.worth(amounts)
 
     def medians(self, contracts: Iterable[str]) -> dict[str, int]:

@@ -339,7 +339,7 @@ class TestInvariantCheck:
             ("alice.balances['USD'].amount += 1", "add up to its deposits minus its withdrawals"),
             ("exchange.funds.credit['USD'] += 1", "the credit limits of an asset are added up"),
             (
-                "alice.balances['USD'].amount += 2**63 - 250_000; exchange.funds.came_in['USD'] += 2**63 - 250_000",
+                "alice.balances['USD'].amount += 2**63 - 250_000;exchange.funds.net_deposits['USD'] += 2**63 - 250_000",
                 "no balance can leave 64 bits",
             ),
             ("bid.fees = None", "it has fees, and holds something, if its instrument has assets"),

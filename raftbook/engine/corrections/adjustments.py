@@ -216,7 +216,7 @@ def _debts_fit(state: State, plan: Plan) -> bool:
         if more > 0:
             raised[asset] = raised.get(asset, 0) + more
     funds = state.funds
-    return all(funds.has_room_for(asset, more - min(0, funds.came_in[asset])) for asset, more in raised.items())
+    return all(funds.has_room_for(asset, more - min(0, funds.net_deposits[asset])) for asset, more in raised.items())
 
 
 def _free(state: State, name: str, asset: str) -> int:

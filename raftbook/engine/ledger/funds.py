@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """The commands about assets and credit.
 
-The balances of an asset and the collateral of its contracts always add up to `came_in`: its deposits minus its
+The balances of an asset and the collateral of its contracts always add up to `net_deposits`: its deposits minus its
 withdrawals. Together with all credit limits and debts, this sum fits 64 bits. So no balance can overflow, and trades
 need no overflow check.
 """
@@ -51,7 +51,7 @@ def _is_in_use(state: State, asset: str) -> bool:
     There is no need to scan the balances: if the asset has no net deposits, credit or debts, they are all zero.
     """
     funds = state.funds
-    if funds.came_in[asset] or funds.credit[asset] or state.references.asset_uses.get(asset) or funds.debts(asset):
+    if funds.net_deposits[asset] or funds.credit[asset] or state.references.asset_uses.get(asset) or funds.debts(asset):
         return True
     return asset in state.catalog.base_assets or asset in state.catalog.quote_assets
 

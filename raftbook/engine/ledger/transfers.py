@@ -91,7 +91,7 @@ def refusal_of_payer(state: State, name: str, asset: str, units: int) -> Refusal
 
 
 def refusal_of_outflow(state: State, asset: str, units: int) -> Refusal | None:
-    return TOO_MUCH if state.funds.came_in[asset] - units < -MAX_INTEGER else None
+    return TOO_MUCH if state.funds.net_deposits[asset] - units < -MAX_INTEGER else None
 
 
 def move(state: State, op: TransferType, account: str, asset: str, units: int, to_account: str | None) -> None:
@@ -99,6 +99,6 @@ def move(state: State, op: TransferType, account: str, asset: str, units: int, t
     gain = units if op is _DEPOSIT else -units
     funds.balance(registry.account(account), asset).amount += gain
     if to_account is None:
-        funds.came_in[asset] += gain
+        funds.net_deposits[asset] += gain
     else:
         funds.balance(registry.account(to_account), asset).amount -= gain

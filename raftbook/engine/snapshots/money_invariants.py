@@ -79,7 +79,7 @@ def check_money(state: State) -> None:
             credit[asset] += credit_limit
         require(not held, f"account {name}: it has a balance of every asset that its orders hold")
     require(
-        totals == funds.came_in,
+        totals == funds.net_deposits,
         "the balances of an asset and its collateral add up to its deposits minus its withdrawals",
     )
     require(credit == funds.credit, "the credit limits of an asset are added up")

@@ -55,7 +55,7 @@ def _short_lists(state: State) -> list[PlainValue]:
     books = {book.symbol: book for book in state.catalog.unarchived()}
     settlements = [(symbol, book.listing.settlement) for symbol, book in sorted(books.items())]
     lists: list[object] = [
-        [AssetRow(**record._asdict(), came_in=funds.came_in[asset]) for asset, record in funds.assets.items()],
+        [AssetRow(**record._asdict(), came_in=funds.net_deposits[asset]) for asset, record in funds.assets.items()],
         [
             OwnFeesRow(symbol, account, fees.maker, fees.taker)
             for symbol, settlement in settlements
@@ -102,7 +102,7 @@ def restore_money(state: State, money: MoneyRow, use_up: bool) -> dict[str, dict
     funds = state.funds
     for of_asset in money.assets:
         funds.add_asset(AssetRecord._make([getattr(of_asset, field) for field in AssetRecord._fields]))
-        funds.came_in[of_asset.asset] = of_asset.came_in
+        funds.net_deposits[of_asset.asset] = of_asset.came_in
     _restore_balances(state, each_row(money.balances, use_up))
     for account in money.accounts:
         state.keep_account(AccountRecord(*account))

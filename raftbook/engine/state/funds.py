@@ -14,29 +14,29 @@ if TYPE_CHECKING:
 
 @final
 class Funds:
-    """`assets`, `came_in` (deposits minus withdrawals) and `credit` (the sum of all credit limits) are by asset.
+    """`assets`, `net_deposits` (deposits minus withdrawals) and `credit` (the sum of all credit limits) are by asset.
 
     A debt is a negative free balance, so it needs no state of its own. Only an adjustment can increase one. `_debtors`
     indexes the debts by asset and account, and `_most_owed` is an upper bound on each asset's total debt. Both may
     still include repaid debts.
     """
 
-    __slots__ = ("_debtors", "_most_owed", "assets", "came_in", "credit")
+    __slots__ = ("_debtors", "_most_owed", "assets", "credit", "net_deposits")
 
     def __init__(self) -> None:
         self.assets: dict[str, AssetRecord] = {}
-        self.came_in: dict[str, int] = {}
+        self.net_deposits: dict[str, int] = {}
         self.credit: dict[str, int] = {}
         self._debtors: dict[str, dict[str, Balance]] = {}
         self._most_owed: dict[str, int] = {}
 
     def add_asset(self, record: AssetRecord) -> None:
         self.assets[record.asset] = record
-        self.came_in[record.asset] = self.credit[record.asset] = 0
+        self.net_deposits[record.asset] = self.credit[record.asset] = 0
 
     def has_room_for(self, asset: str, amount: int) -> bool:
         """Whether the asset's balances, credit limits and debts still fit 64 bits together after adding `amount`."""
-        room = MAX_INTEGER - self.came_in[asset] - self.credit[asset] - amount
+        room = MAX_INTEGER - self.net_deposits[asset] - self.credit[asset] - amount
         return room >= self._most_owed.get(asset, 0) or room >= sum(self.debts(asset).values())
 
     def note_debt(self, account: str, asset: str, balance: Balance) -> None:

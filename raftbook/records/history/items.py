@@ -180,14 +180,14 @@ decode_order_event: Final = msgspec.msgpack.Decoder(OrderEvent).decode
 decode_match: Final = msgspec.msgpack.Decoder(PreventedMatch).decode
 
 
-class Place(NamedTuple):
+class LogPosition(NamedTuple):
     log_index: int
     timestamp: int
 
 
-def place_of(item: bytes) -> Place:
+def place_of(item: bytes) -> LogPosition:
     head = _payment_head_of(item) if kind_of(item) in _WITH_PAYMENT_HEAD else head_of(item)
-    return Place(head.log_index, head.timestamp)
+    return LogPosition(head.log_index, head.timestamp)
 
 
 def log_index_of(item: bytes) -> int:

@@ -12,8 +12,8 @@ from msgspec import Struct
 from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
 from raftbook.records.history.extent import Span
-from raftbook.records.history.items import Place
-from raftbook.records.history.ledger import Holdings, Line
+from raftbook.records.history.items import LogPosition
+from raftbook.records.history.ledger import Holdings, LedgerChange
 from raftbook.vocabulary.records import AssetRecord, HoldRecord
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
@@ -84,7 +84,7 @@ class FindFees(Struct, frozen=True, array_like=True, tag="fees"):
     """A query for the total fees ever collected, by asset. The result is a Totals."""
 
 
-class FindCameIn(Struct, frozen=True, array_like=True, tag="came_in"):
+class FindNetDeposits(Struct, frozen=True, array_like=True, tag="came_in"):
     """A query for each account's net deposits, withdrawals and transfers up to log index `up_to`. Returns Totals."""
 
     up_to: int
@@ -193,7 +193,7 @@ class FindStretch(Struct, frozen=True, array_like=True, tag="stretch"):
     """
 
     cursor: Cursor
-    last: Place
+    last: LogPosition
     up_to: int
     accounts: tuple[str, ...] | None
     most_items: int
@@ -284,7 +284,7 @@ Query = (
     | FindLedger
     | FindBalances
     | FindFees
-    | FindCameIn
+    | FindNetDeposits
     | FindRoom
     | FindCandles
     | FindWindows
@@ -337,7 +337,7 @@ class Lines(Struct, frozen=True, array_like=True):
     """A page of an account's balance changes. `complete_from` and `cursor` are as in Page."""
 
     complete_from: int
-    lines: list[Line]
+    lines: list[LedgerChange]
     cursor: Cursor | None = None
 
 
@@ -354,9 +354,9 @@ class Stretch(Struct, frozen=True, array_like=True):
     """
 
     cursor: Cursor
-    last: Place | None
+    last: LogPosition | None
     found: dict[str, list[FoundItem]] = {}
-    lines: list[Line] = []
+    lines: list[LedgerChange] = []
     timestamp: int | None = None
     resumes_at: int | None = None
     corrected_trades: list[int] = []

@@ -23,8 +23,8 @@ from raftbook.records.history.candle_rows import CANDLE_COLUMNS, CANDLE_MARKS, c
 from raftbook.records.history.checksums import REMOVED, REMOVED_DAYS, REMOVED_SUMS, Row
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.folding import add_transfers
-from raftbook.records.history.items import Place, log_index_of, place_of
-from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
+from raftbook.records.history.items import LogPosition, log_index_of, place_of
+from raftbook.records.history.money.sums import COLLECTED, NET_DEPOSITS, Sums
 from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import add_money
 from raftbook.vocabulary.codes import TRADE
@@ -82,13 +82,13 @@ def are_whole(connection: Connection, extent: Extent, part: str = "") -> bool:
     return _completeness(connection, extent) in (1, part)
 
 
-def last_removed(connection: Connection, extent: Extent) -> Place | None:
+def last_removed(connection: Connection, extent: Extent) -> LogPosition | None:
     items = (item for _, item, _, _, cut_at in REMOVED.all(connection) if item and cut_at is None)
     return next((place for place in map(place_of, items) if place.log_index == extent.removed_up_to), None)
 
 
 def removed_sums(connection: Connection, extent: Extent, name: str) -> Sums:
-    """Returns the totals of the removed entries. `name` is COLLECTED for fees, or CAME_IN for transfers."""
+    """Returns the totals of the removed entries. `name` is COLLECTED for fees, or NET_DEPOSITS for transfers."""
     sums = Sums()
     if extent.removed_up_to:
         rows = REMOVED_SUMS.rows(connection, "WHERE name = ? ORDER BY key", name)
@@ -189,7 +189,7 @@ class Removal:
             connection.execute("UPDATE removed SET is_whole = 0")
 
     def _write_sums(self, connection: Connection, terms: TermsCache) -> None:
-        sums, names = Sums(), (COLLECTED, CAME_IN)
+        sums, names = Sums(), (COLLECTED, NET_DEPOSITS)
         sums.rows = {name: self._sums.rows.get(name, {}) for name in names}
         sums.fold(terms.of(sums.symbols(COLLECTED)))
         for name in names:

@@ -15,7 +15,7 @@ from raftbook.records.history.blocks import check_columns, items_in, read_blocks
 from raftbook.records.history.checksums import Database
 from raftbook.records.history.extent import Span
 from raftbook.records.history.head import Head
-from raftbook.records.history.items import Place, log_index_of, place_of
+from raftbook.records.history.items import LogPosition, log_index_of, place_of
 from raftbook.records.history.money.terms import TermsCache
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -43,7 +43,7 @@ class Retention:
         oldest = [*islice(rows_from(self._connection, 0), count)]
         ended = [*takewhile(lambda row: check_columns(row)[2] < before, oldest)]
         if ended:
-            with self._removing(Place(*ended[-1][1:3])):
+            with self._removing(LogPosition(*ended[-1][1:3])):
                 self._blocks.delete_oldest([row[0] for row in ended])
         return bool(ended)
 
@@ -75,7 +75,7 @@ class Retention:
             self._blocks.candles.delete_ended(time)
 
     @contextmanager
-    def _removing(self, last: Place) -> Iterator[sqlite3.Connection]:
+    def _removing(self, last: LogPosition) -> Iterator[sqlite3.Connection]:
         if self.before_removal is not None:
             self.before_removal(last.log_index)
         head, candles = self._head, self._blocks.candles

@@ -12,8 +12,8 @@ from raftbook.market_data.candles import HOUR_NS
 from raftbook.records.history import ledger, sections
 from raftbook.records.history.extent import Span
 from raftbook.records.history.ledger import Holdings
-from raftbook.records.history.lookups import Find, FindCameIn, FindCandles, FindFees, FindLedger, FindRoom, Room
-from raftbook.records.history.money.sums import came_in_by_account, fees_in
+from raftbook.records.history.lookups import Find, FindCandles, FindFees, FindLedger, FindNetDeposits, FindRoom, Room
+from raftbook.records.history.money.sums import fees_in, net_deposits_by_account
 from raftbook.records.history.money.terms import MoneyTerms, TermsCache
 from raftbook.records.history.search.room import filling_of
 from raftbook.records.history.store import Store
@@ -43,8 +43,8 @@ def filled(path, played: Played) -> Store:
 
 
 def totals_of(store: Store, index: int):
-    fees, came_in = answered(store, FindFees()).row, answered(store, FindCameIn(index)).row
-    return fees and Counter(fees_in(fees)), came_in and came_in_by_account(came_in)
+    fees, net_deposits = answered(store, FindFees()).row, answered(store, FindNetDeposits(index)).row
+    return fees and Counter(fees_in(fees)), net_deposits and net_deposits_by_account(net_deposits)
 
 
 def lasting(store: Store):
@@ -70,13 +70,13 @@ def test_fee_and_deposit_totals_match_the_ledgers_after_any_pruning(tmp_path, li
     for life in range(lives):
         with closing(live(tmp_path / str(life), played, numbers, ("remove", "remove", "expire"))) as store:
             index = max(store.extent.removed_up_to, store.index - numbers.choice((0, 9)))
-            fees, came_in = Counter(), defaultdict(Counter)
+            fees, net_deposits = Counter(), defaultdict(Counter)
             for at, change in ((line.log_index, line.change) for line in lines):
                 if at <= store.index and change.cause.startswith("fee") and change.order_id is None:
                     fees[change.asset] += fine_units(*change.amount)
                 elif at <= index and change.cause in ("deposit", "withdraw", "transfer"):
-                    came_in[change.account][change.asset] += fine_units(*change.amount)
-            assert totals_of(store, index) == (fees if store.upkeep.is_converted else None, came_in), life
+                    net_deposits[change.account][change.asset] += fine_units(*change.amount)
+            assert totals_of(store, index) == (fees if store.upkeep.is_converted else None, net_deposits), life
 
 
 @pytest.mark.wide
@@ -201,7 +201,7 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
                     page = Find("transfers", 3, newest_first=newest_first)
                     question = FindLedger(account, "USD", Holdings(count, [], account == "fees"), page)
                     assert answer_of(reader, question).lines[0].symbol == f"P{count if newest_first else 1}"
-                assert all(answer_of(reader, question).row for question in (FindFees(), FindCameIn(count)))
+                assert all(answer_of(reader, question).row for question in (FindFees(), FindNetDeposits(count)))
             lookups = len(asked)
             store.retention.remove_oldest()
             store._connection.set_progress_handler(lambda: instructions.append(None), 1)

@@ -11,7 +11,7 @@ import pytest
 from raftbook.formats.json.numbers import number_text
 from raftbook.records.history import block_table, past_amounts, retention, sections
 from raftbook.records.history.items import place_of
-from raftbook.records.history.ledger import Holdings, Line
+from raftbook.records.history.ledger import Holdings, LedgerChange
 from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger, Lines
 from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import TermsCache, look_up_terms
@@ -43,7 +43,7 @@ def holdings_of(played: Played, account: str, index: int) -> Holdings:
     return Holdings(index, balances, account in played.exchange.catalog.fee_accounts)
 
 
-def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[Line]:
+def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[LedgerChange]:
     """From all pages, oldest first. Questions and answers are encoded, as between a node and its history."""
     found, cursor = [], None
     while True:
@@ -54,7 +54,7 @@ def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=1
             return [replace(line, block=0, position=0) for line in (found[::-1] if page.get("newest_first") else found)]
 
 
-def true_ledgers(played: Played, path) -> dict[str, list[Line]]:
+def true_ledgers(played: Played, path) -> dict[str, list[LedgerChange]]:
     """The lines of a whole history. After each entry, they add up to the balances of the exchange."""
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         store.add(played.index, played.items())

@@ -34,7 +34,7 @@ class Shop:
 
     def __init__(self, venue):
         self.service, self.http, self._numbers = venue.service, venue.unchecked_client(None), count()
-        self.came_in = defaultdict(Counter)
+        self.net_deposits = defaultdict(Counter)
 
     @property
     def exchange(self):
@@ -52,9 +52,9 @@ class Shop:
         before, reference = self.exchange.references.last_move, reference or f"r{next(self._numbers)}"
         self.run(op, account=account, asset=asset, amount=str(amount), reference=reference, **to)
         if self.exchange.references.last_move is not before:
-            self.came_in[account][asset] += amount if op == "deposit" else -amount
+            self.net_deposits[account][asset] += amount if op == "deposit" else -amount
             for other in to.values():
-                self.came_in[other][asset] += amount
+                self.net_deposits[other][asset] += amount
 
     def trade(self, symbol, buyer, seller, price, quantity=1):
         for account, side in ((seller, "sell"), (buyer, "buy")):
@@ -97,7 +97,7 @@ def naive_figures(shop, account, prices):
     """Returns the value, the profit and the unpriced assets."""
     held = Counter({one.asset: Fraction(one.balance.mantissa, 100) for one in shop.exchange.balances(account)})
     gained = Counter(held)
-    gained.subtract(shop.came_in[account])
+    gained.subtract(shop.net_deposits[account])
     value, profit = (
         decimal_text(
             floor(100 * sum(amount * prices.get(asset, 0) for asset, amount in one.items()) + Fraction(1, 2)), 2

@@ -145,8 +145,8 @@ async def test_no_payment_counts_twice_no_list_runs_in_part_and_all_money_adds_u
     told = [event for report in reports for event in report["events"] if event["event"] == "transferred"]
     assert {*map(payment_of, told)} <= {*map(payment_of, paid)}
     signs = {"deposit": 1, "withdraw": -1, "transfer": 0}
-    came_in = sum(signs[one["op"]] * Decimal(one["amount"]) for one in paid)
-    assert came_in == Decimal(totals["net_deposits"]) == sum(Decimal(one["balance"]) for one in balances)
+    net_deposits = sum(signs[one["op"]] * Decimal(one["amount"]) for one in paid)
+    assert net_deposits == Decimal(totals["net_deposits"]) == sum(Decimal(one["balance"]) for one in balances)
     assert {hold["status"] for hold in holds} == {"open"}
     first_at = {payment_of(one): at for at, one in enumerate(reversed(paid))}
     old = [one for one in told if one.get("duplicate") and first_at[payment_of(one)] < len(paid) // 10]

@@ -128,7 +128,13 @@ class NaiveLedger:
     def _run(self, command: _Payment) -> None:
         """Runs the legs on the real state, and puts a copy back if one is refused."""
         money, events = self._money, list[Callable[[], None]]()
-        before = money.balances.copy(), money.came_in.copy(), money.paid_assets.copy(), [*money.holds], [*self.accepted]
+        before = (
+            money.balances.copy(),
+            money.net_deposits.copy(),
+            money.paid_assets.copy(),
+            [*money.holds],
+            [*self.accepted],
+        )
         try:
             for number, leg in enumerate(_legs_of(command), 1):
                 changed = None
@@ -146,7 +152,7 @@ class NaiveLedger:
                 if changed is not None:
                     events.append(partial(self._tell_hold, changed))
         except RefusedError:
-            money.balances, money.came_in, money.paid_assets, money.holds, self.accepted = before
+            money.balances, money.net_deposits, money.paid_assets, money.holds, self.accepted = before
             raise
         for tell in events:
             tell()

@@ -55,7 +55,7 @@ class NaiveMoney:
         self.assets: dict[str, int] = {}
         self.balances: Counter[tuple[str, str]] = Counter()
         self._credit_limits: Counter[tuple[str, str]] = Counter()
-        self.came_in: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
+        self.net_deposits: Counter[str] = Counter()  # Deposits minus withdrawals, by asset.
         self._own_fees: dict[tuple[str, str], tuple[int, int]] = {}  # (symbol, account) -> (maker fee, taker fee).
         self.transfers: list[_Answered] = []  # The oldest first.
         self.holds: list[HoldRecord] = []  # The open ones.
@@ -339,11 +339,11 @@ class NaiveMoney:
         """Refuses to add `more` if the asset's balances, credit limits and debts together would overflow 64 bits."""
         credit = sum(limit for (_, other), limit in self._credit_limits.items() if other == asset)
         owed = sum(debt for (_, other), debt in self.debts().items() if other == asset)
-        refuse_unless(self.came_in[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
+        refuse_unless(self.net_deposits[asset] + credit + owed + more <= LARGEST, Reason.OUT_OF_RANGE)
 
     def refuse_too_much_debt(self, asset: str, more: int) -> None:
         self._refuse_too_much(asset, more)
-        self._refuse_too_much(asset, more - self.came_in[asset])
+        self._refuse_too_much(asset, more - self.net_deposits[asset])
 
     def is_repeated(self, command: Deposit | Withdraw | Transfer) -> bool:
         """Returns whether the command repeats an accepted transfer. A repeat of a refused one is refused again."""
@@ -393,16 +393,16 @@ class NaiveMoney:
         amount = self.units(asset, number)
         if op is TransferType.DEPOSIT:
             self._refuse_too_much(asset, amount)
-            self.came_in[asset] += amount
+            self.net_deposits[asset] += amount
             self.balances[account, asset] += amount
             return
         if not is_held:
             self.refuse_unless_free(account, asset, amount)
         if to_account is None and self._records.feature_level >= 7:
-            refuse_unless(amount - self.came_in[asset] <= LARGEST, Reason.OUT_OF_RANGE)
+            refuse_unless(amount - self.net_deposits[asset] <= LARGEST, Reason.OUT_OF_RANGE)
         self.balances[account, asset] -= amount
         if to_account is None:
-            self.came_in[asset] -= amount
+            self.net_deposits[asset] -= amount
         else:
             self.balances[to_account, asset] += amount
 

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from raftbook.records.history.extent import Span
-from raftbook.records.history.items import Place
+from raftbook.records.history.items import LogPosition
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.references.buckets import KEY_BYTES
 from raftbook.records.history.references.coverage import Coverage, Hole, Waiver
@@ -34,7 +34,7 @@ class Note(Struct, frozen=True, array_like=True):
 
     salt: bytes
     coverage: Coverage = Coverage()
-    witness: Place = Place(0, 0)
+    witness: LogPosition = LogPosition(0, 0)
     proof: Proof | None = None
     days: tuple[int, ...] = ()
     other_salts: tuple[OtherSalt, ...] = ()
@@ -64,7 +64,7 @@ class _Stored(Struct, array_like=True):
     salt: bytes
     through: int = 0
     holes: tuple[Hole, ...] = ()
-    witness: Place = Place(0, 0)
+    witness: LogPosition = LogPosition(0, 0)
     note: Note | None = None
 
 

@@ -5,7 +5,6 @@ from raftbook.records.history.lookups import (
     FindAcceptances,
     FindAggregates,
     FindBalances,
-    FindCameIn,
     FindCandles,
     FindChanges,
     FindChecksum,
@@ -16,6 +15,7 @@ from raftbook.records.history.lookups import (
     FindItems,
     FindLastTrades,
     FindLedger,
+    FindNetDeposits,
     FindRoom,
     FindStretch,
     FindWindows,
@@ -31,7 +31,7 @@ from raftbook.records.history.search.pages import find_ledger, find_page
 from raftbook.records.history.search.room import find_room
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.search.stretches import find_stretch
-from raftbook.records.history.search.totals import find_came_in, find_fees
+from raftbook.records.history.search.totals import find_fees, find_net_deposits
 from raftbook.records.history.store import Reader
 
 
@@ -46,8 +46,8 @@ def answer(reader: Reader, question: Query) -> Steps[object]:
             steps = find_balances(reader, question)
         case FindFees():
             steps = find_fees(reader)
-        case FindCameIn():
-            steps = find_came_in(reader, question)
+        case FindNetDeposits():
+            steps = find_net_deposits(reader, question)
         case FindRoom():
             steps = find_room(reader, question)
         case FindCandles():

@@ -16,7 +16,7 @@ from raftbook.records.history.blocks import compress, items_in, read_fresh, rows
 from raftbook.records.history.busts import busted_trades
 from raftbook.records.history.checksums import FRESH
 from raftbook.records.history.extent import Extent
-from raftbook.records.history.items import Place, log_index_of, place_of
+from raftbook.records.history.items import LogPosition, log_index_of, place_of
 from raftbook.records.history.lookups import Checksum, FindChecksum, FindItems, Items
 from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import Reader
@@ -38,11 +38,11 @@ def _pieces_after(connection: Connection, after: int) -> Iterator[list[bytes]]:
             yield rest
 
 
-def first_place_after(reader: Reader, after: int) -> Place | None:
+def first_place_after(reader: Reader, after: int) -> LogPosition | None:
     return first_place_in(reader.connection, after)
 
 
-def first_place_in(connection: Connection, after: int) -> Place | None:
+def first_place_in(connection: Connection, after: int) -> LogPosition | None:
     return next((place_of(items[0]) for items in _pieces_after(connection, after)), None)
 
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftbook.records.history.items import Place, decode_fill_correction, decode_transfer, place_of
+from raftbook.records.history.items import LogPosition, decode_fill_correction, decode_transfer, place_of
 from raftbook.records.history.ledger import lines_in
 from raftbook.records.history.lookups import Find, FindStretch, FoundItem, Stretch
 from raftbook.records.history.search.copies import first_place_after, page_of_items
@@ -23,7 +23,7 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     (first, passed), accounts = question.cursor, question.accounts
     part = reader.extent.next_part(first - 1)
     if part.after >= first:
-        return Stretch((part.after + 1, 0), Place(part.after, 0), resumes_at=part.after + 1)
+        return Stretch((part.after + 1, 0), LogPosition(part.after, 0), resumes_at=part.after + 1)
     if not _has_same_past(reader, question, part.after):
         return Stretch(question.cursor, None)
     up_to = max(first - 1, min(part.up_to, question.up_to))

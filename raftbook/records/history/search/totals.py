@@ -8,8 +8,8 @@ from raftbook.records.history.blocks import read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.folding import ALL_TRANSFERS, add_transfers, is_folded
 from raftbook.records.history.items import place_of
-from raftbook.records.history.lookups import Find, FindCameIn, Totals
-from raftbook.records.history.money.sums import CAME_IN, COLLECTED, Sums
+from raftbook.records.history.lookups import Find, FindNetDeposits, Totals
+from raftbook.records.history.money.sums import COLLECTED, NET_DEPOSITS, Sums
 from raftbook.records.history.postings import ADJUSTED, add_money
 from raftbook.records.history.retained_totals import SUMS, are_whole, removed_sums
 from raftbook.records.history.search.scan import Steps, block_range
@@ -32,9 +32,9 @@ def find_fees(reader: Reader) -> Steps[Totals]:
     return Totals(None if sums.symbols(COLLECTED) else sums.row_of(COLLECTED))
 
 
-def find_came_in(reader: Reader, question: FindCameIn) -> Steps[Totals]:
-    sums = yield from _total(reader, CAME_IN, ALL_TRANSFERS, add_transfers, question.up_to)
-    return Totals(None if sums is None else sums.row_of(CAME_IN))
+def find_net_deposits(reader: Reader, question: FindNetDeposits) -> Steps[Totals]:
+    sums = yield from _total(reader, NET_DEPOSITS, ALL_TRANSFERS, add_transfers, question.up_to)
+    return Totals(None if sums is None else sums.row_of(NET_DEPOSITS))
 
 
 def _total(

@@ -125,16 +125,16 @@ class AccountHandlers(Handlers):
             await self._pricing.prepare(asset, assets())
             # Do not await from here on, so that balances, deposits and prices are of one log index.
             state, log_index = self._reads.state, self._reads.state.index
-            came_in, prices = self._deposits.of(account), self._pricing.prices(asset, assets(), {})
+            net_deposits, prices = self._deposits.of(account), self._pricing.prices(asset, assets(), {})
             total, balances, positions = account_worth(state, account, prices)
             held = held_by(state, account, live_contracts(state), at_cost=settled)
             omits_contracts = settled and held != held_by(state, account, live_contracts(state))
-            profit = prices.profit(held, came_in or {})
+            profit = prices.profit(held, net_deposits or {})
             note = (
                 "The profit compares with keeping the deposits."
                 + " Questions count only once they are settled." * omits_contracts
             )
-            if came_in is None:
+            if net_deposits is None:
                 note = "The profit is unknown: the history of this node lacks transfers, or has not answered yet."
             elif profit.unpriced:
                 note = f"The profit is unknown: there is no price for {', '.join(profit.unpriced)}."
@@ -153,7 +153,7 @@ class AccountHandlers(Handlers):
                     symbol: price_text(price, instruments_of(state)[symbol])
                     for symbol, price in prices.medians(positions).items()
                 },
-                "profit": None if came_in is None else text(profit),
+                "profit": None if net_deposits is None else text(profit),
                 "profit_note": note,
                 "settled": settled,
                 "omits_contracts": omits_contracts,

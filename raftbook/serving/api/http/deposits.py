@@ -7,8 +7,8 @@ from typing import Final
 
 from raftbook.errors import NotReadyError
 from raftbook.queries.venue import last_move_of, transfers_of
-from raftbook.records.history.lookups import FindCameIn, Totals
-from raftbook.records.history.money.sums import came_in_by_account, parts_of
+from raftbook.records.history.lookups import FindNetDeposits, Totals
+from raftbook.records.history.money.sums import net_deposits_by_account, parts_of
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.server.formats.slices import LARGEST_COPY
 from raftbook.serving.service.on_node import NodeExchangeService
@@ -20,17 +20,17 @@ RETRY_S: Final = 5.0
 """The time limit of a query, and the time from its start until a failed one is repeated."""
 _PART_BYTES: Final = 1 << 16
 
-CameIn = dict[str, dict[str, int]]
+NetDeposits = dict[str, dict[str, int]]
 
 
-async def came_in_at(service: NodeExchangeService, log_index: int, timeout_s: float) -> CameIn | None:
+async def net_deposits_at(service: NodeExchangeService, log_index: int, timeout_s: float) -> NetDeposits | None:
     """Returns all accounts' net deposits and transfers by asset, or None if the history is incomplete."""
-    totals = await service.reads.history.ask(FindCameIn(log_index), Totals, timeout_s=timeout_s)
+    totals = await service.reads.history.ask(FindNetDeposits(log_index), Totals, timeout_s=timeout_s)
     if totals.row is None:
         return None
-    found: CameIn = {}
+    found: NetDeposits = {}
     for part in parts_of(totals.row, _PART_BYTES):
-        came_in_by_account(part, found)
+        net_deposits_by_account(part, found)
         await service.slices.yield_now()
     return found
 
@@ -48,7 +48,7 @@ class Deposits:
         self._later: dict[str, Counter[str]] = defaultdict(Counter)
         self._newest: object = None
         self._asked_at = 0.0
-        self._query: asyncio.Task[CameIn | None] | None = None
+        self._query: asyncio.Task[NetDeposits | None] | None = None
 
     async def wait(self) -> None:
         """Waits briefly until the sums are known."""
@@ -63,7 +63,7 @@ class Deposits:
         found.update(self._later.get(account))
         return found
 
-    def _update(self) -> asyncio.Task[CameIn | None]:
+    def _update(self) -> asyncio.Task[NetDeposits | None]:
         state, query, now = self._service.reads.state, self._query, asyncio.get_running_loop().time()
         has_failed = query is not None and query.done() and query.result() is None
         if (
@@ -91,9 +91,9 @@ class Deposits:
                     self._later[one.to_account][one.asset] += amount
         return False
 
-    async def _ask(self, log_index: int) -> CameIn | None:
+    async def _ask(self, log_index: int) -> NetDeposits | None:
         try:
-            return await came_in_at(self._service, log_index, RETRY_S)
+            return await net_deposits_at(self._service, log_index, RETRY_S)
         except NotReadyError:
             return None
         except Exception as error:  # noqa: BLE001 (the next query may do better)

@@ -17,8 +17,8 @@ from raftbook.queries.markets import all_corrected, is_corrected, result_of, was
 from raftbook.queries.venue import feature_level_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent, Span
-from raftbook.records.history.items import Place, decode_hold, decode_payout, ended_order_of, trade_id_of
-from raftbook.records.history.ledger import Line
+from raftbook.records.history.items import LogPosition, decode_hold, decode_payout, ended_order_of, trade_id_of
+from raftbook.records.history.ledger import LedgerChange
 from raftbook.records.history.lookups import (
     CLOSES,
     TAKER,
@@ -178,7 +178,7 @@ def _headers_of(page: Page | Lines) -> dict[str, str]:
     return headers
 
 
-def _ledger_line(line: Line) -> Json:
+def _ledger_line(line: LedgerChange) -> Json:
     change = line.change
     json: Json = {
         "log_index": line.log_index,
@@ -338,7 +338,7 @@ class HistoryHandlers(Handlers):
             await self._service.catch_up(None, is_linearizable=True, wait_s=query["wait_s"])
         if (log_index := await settle_read(self._service, query)) < least_index:
             raise _other_history()
-        question = FindStretch((first, passed), Place(*last), log_index, accounts, STRETCH_ITEMS)
+        question = FindStretch((first, passed), LogPosition(*last), log_index, accounts, STRETCH_ITEMS)
         stretch = await reads.history.ask(question, Stretch, timeout_s=query["wait_s"])
         if stretch.last is None:
             raise _other_history()

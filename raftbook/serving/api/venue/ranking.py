@@ -26,7 +26,7 @@ from raftbook.serving.api.http.accounts import (
     is_ranking_open,
     of_all_accounts,
 )
-from raftbook.serving.api.http.deposits import came_in_at
+from raftbook.serving.api.http.deposits import net_deposits_at
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.api.reading.query import (
     TRUE,
@@ -121,12 +121,12 @@ class RankingHandlers(Handlers):
                     malformed("price", f"this ranking does not use the price of {symbol}; it uses {used or 'none'}")
             earlier = await self._funded_before(since) if since else set()
             valuation = Valuation(prices, {*fee_accounts_of(self._reads.state), *without, *(earlier or ())})
-            found = await came_in_at(self._service, log_index, _HISTORY_WAIT_S)
-            came_in = found or {}
-            unknown = [one for one in without if one and one not in holdings and one not in came_in]
+            found = await net_deposits_at(self._service, log_index, _HISTORY_WAIT_S)
+            net_deposits = found or {}
+            unknown = [one for one in without if one and one not in holdings and one not in net_deposits]
             # Take the accounts out one by one, since even freeing all at once would hold up the loop.
-            for count, account in enumerate([*holdings, *filterfalse(holdings.__contains__, came_in)], 1):
-                moved = None if found is None else came_in.pop(account, {})
+            for count, account in enumerate([*holdings, *filterfalse(holdings.__contains__, net_deposits)], 1):
+                moved = None if found is None else net_deposits.pop(account, {})
                 valuation.add(account, holdings.pop(account, Held({}, {})), moved)
                 if count % SLICE_ACCOUNTS == 0:
                     await self._service.slices.yield_now()
@@ -163,8 +163,8 @@ class RankingHandlers(Handlers):
             up_to = page.complete_from - 1
         else:
             return None if page.complete_from else set()
-        came_in = await came_in_at(self._service, up_to, _HISTORY_WAIT_S)
-        return None if came_in is None else set(came_in)
+        net_deposits = await net_deposits_at(self._service, up_to, _HISTORY_WAIT_S)
+        return None if net_deposits is None else set(net_deposits)
 
 
 def _named_prices(state: State, text: str | None) -> dict[str, int]:

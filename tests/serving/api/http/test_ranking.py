@@ -12,7 +12,7 @@ from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields, decimal_text
 from raftbook.queries.ranking import Valuation
 from raftbook.queries.worth import Held, Prices, median_price
-from raftbook.records.history.lookups import FindCameIn
+from raftbook.records.history.lookups import FindNetDeposits
 from raftbook.serving.api.http.deposits import RETRY_S, WAIT_S
 from raftbook.vocabulary.types import Role
 from tests.engine.scripting import Session
@@ -342,10 +342,10 @@ async def test_profit_reads_share_one_history_query_until_a_snapshot_is_loaded(t
 
         assert await asyncio.gather(*(figures() for _ in range(5))) == [("1020.00", "20.00")] * 5
         await enter(traded, *trade("COIN", "alice", "ben", "1", "19"))
-        assert (await figures(), queries) == (("1021.00", "21.00"), [FindCameIn])
+        assert (await figures(), queries) == (("1021.00", "21.00"), [FindNetDeposits])
 
         await enter(traded, money("transfer", "cy", "100", "USD", to_account="alice"))
-        assert (await figures(), queries) == (("1121.00", "21.00"), [FindCameIn])
+        assert (await figures(), queries) == (("1121.00", "21.00"), [FindNetDeposits])
 
         # Money that comes while a read waits for the history is no profit.
         traded.service.restore_from_itself()
