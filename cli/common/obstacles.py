@@ -23,7 +23,7 @@ async def check_cluster(client: RaftbookClient) -> None:
         return
     if not cluster["quorum"] and (reason := await why_no_quorum(client)):
         raise RaftbookError(f"nothing would be executed now; {reason}")
-    voters = [node for node in cluster["nodes"] if node.get("is_voter", True)]
+    voters = [node for node in cluster["nodes"] if node["is_voter"]]
     full = [node["id"] for node in voters if node.get("storage_full")]
     if full and 2 * sum(node["reachable"] and node["id"] not in full for node in voters) <= len(voters):
         raise RaftbookError(f"nothing would be executed now; the disk is full at {', '.join(full)}; free some space")

@@ -19,8 +19,8 @@ PROVEN_S: Final = 4.0
 """The maximum age of a checkpoint by the last nonce. That age is too high by the nonce's own delay, and up to 1 s."""
 DRIFT_S: Final = 1.0
 """The most that the clock may drift between two nonces. A larger step of the wall clock voids the last nonce."""
-UNDATED_S: Final = 10.0
-"""The interval of nonces at voters before 0.15.0, which sign no second with them. No interval is shorter."""
+SHORTEST_S: Final = 10.0
+"""The shortest usual interval between two nonces."""
 FIRST_S: Final = 300.0
 LONGEST_S: Final = 3600.0
 """The limits of the first interval and of all others. They grow as the nonces show that the clock keeps pace."""
@@ -36,7 +36,7 @@ class Freshness:
 
     def __init__(self) -> None:
         self._asked: Moment | None = None
-        self._second: int | None = None
+        self._second = 0
         """The time at which the last nonce was made, and the second that the voters have signed with it."""
         self._first: tuple[Moment, int] | None = None
         """The same for the nonce from which the drift is measured."""
@@ -57,32 +57,29 @@ class Freshness:
         """Whether the age of `moment` is known: the clock has had no gap since then."""
         return not self.is_void and moment.loop_s >= self._valid_from
 
-    def prove(self, asked: Moment, second: int | None) -> None:
+    def prove(self, asked: Moment, second: int) -> None:
         """Notes that the voters have signed a nonce from the time `asked`, in this `second` of log time."""
         if self.is_void:
             self._valid_from = asked.loop_s
         self._asked, self._second, self._least_delay_s = asked, second, inf
         self._wall_ahead_s = _wall_ahead_s()
-        if second is None:
-            self._interval_s = UNDATED_S
-            return
         self._newest = min(self._newest, second)
         first, first_second = self._first or (asked, second)
         span_s = first.age_s - asked.age_s
         drift_s = abs(second - first_second - span_s)
-        if self._first is None or drift_s > UNDATED_S:  # A jump says nothing about the clock's rate.
+        if self._first is None or drift_s > SHORTEST_S:  # A jump says nothing about the clock's rate.
             longest_s = min(FIRST_S, 2 * self._interval_s) if self._first else FIRST_S
             self._first = asked, second
         else:
             longest_s = DRIFT_S * span_s / (drift_s + 1)  # Whole seconds can hide one more second of drift.
-        self._interval_s = max(UNDATED_S, min(longest_s, LONGEST_S) * (1 + random_share()) / 2)
+        self._interval_s = max(SHORTEST_S, min(longest_s, LONGEST_S) * (1 + random_share()) / 2)
 
     def is_current(self, second: int, log_time_s: float) -> bool:
         """Whether a checkpoint of this second is new and recent. `log_time_s` is the client's estimate."""
         if self._asked is None or self.is_void or second <= max(self._newest, log_time_s - OLDEST_S):
             return False
-        if self._second is not None and not 0 <= self._second + 1 + self._asked.age_s - second <= PROVEN_S:
-            self._interval_s = min(self._interval_s, UNDATED_S / 2)  # A clock is off, or the nonce was slow.
+        if not 0 <= self._second + 1 + self._asked.age_s - second <= PROVEN_S:
+            self._interval_s = min(self._interval_s, SHORTEST_S / 2)  # A clock is off, or the nonce was slow.
             return False
         return self._asked.age_s - second <= self._least_delay_s + JITTER_S
 

@@ -44,7 +44,7 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         return
     if "owner" in query:
         query.setdefault("reference", "w1")
-    if "reference" in query and case.path in ("/v1/transfers", "/v1/payment"):
+    if "reference" in query and case.path != "/v1/dry-run":
         query.setdefault("account", "alice")
     if query.keys() & {"symbol", "question", "all"}:
         query.pop("ended", None)

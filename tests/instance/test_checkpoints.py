@@ -5,10 +5,10 @@ from collections import defaultdict
 from unittest.mock import Mock
 
 import pytest
-from starlette.responses import JSONResponse
 
 from raftbook.client import RaftbookClient
 from raftbook.cluster.replication.network.messages import SigningQuestion
+from raftbook.errors import NoQuorumError
 from raftbook.notary.notes import Note
 from raftbook.serving.api.signed.tape import DATED_PATH, TapeHandlers
 from raftbook.serving.api.stream import session
@@ -148,17 +148,15 @@ async def test_an_instance_follows_a_jump_of_the_log_time_without_going_stale(ve
 
 
 @pytest.mark.wide
-async def test_voters_that_sign_no_second_with_a_nonce_get_one_every_ten_seconds(venue):
-    refusal = {"status": 400, "code": "malformed", "field": "dated", "detail": "dated: not known here; expected size"}
+async def test_an_instance_takes_no_nonce_whose_second_a_relay_has_left_out(venue):
     for url, app in list(venue.apps.items()):
-        venue.apps[url] = lambda scope, *rest, app=app: (
-            JSONResponse(refusal, 400) if b"dated" in scope["query_string"] else app
-        )(scope, *rest)
+        venue.apps[url] = lambda scope, *rest, app=app: app(
+            {**scope, "query_string": scope["query_string"].replace(b"dated=true", b"dated=false")}, *rest
+        )
     instance = await venue.instance()
-    asked = record_requests(venue)
-    await venue.trade(31)
-    assert ["nonce=" in target for target in asked[instance.source]] == [True] * 3 * 4
-    await assert_sound(instance, venue)
+    assert not instance.auditor.has_confirmed
+    with pytest.raises(NoQuorumError, match="another request"):
+        await instance.task
 
 
 @pytest.mark.wide

@@ -7,7 +7,7 @@ import pytest
 
 from raftbook.client.transport.silence import Moment
 from raftbook.instance import freshness
-from raftbook.instance.freshness import DRIFT_S, LONGEST_S, UNDATED_S, Freshness
+from raftbook.instance.freshness import DRIFT_S, LONGEST_S, Freshness
 from tests.support.suspend import suspend_for_an_hour
 
 SECOND = 1_800_000_000
@@ -54,13 +54,6 @@ async def test_a_checkpoint_from_the_future_brings_the_next_nonce_forward():
     one = proven()
     assert not one.is_current(SECOND + 3600, LIE)
     await asyncio.sleep(5.1)
-    assert one.needs_nonce
-
-
-async def test_a_nonce_without_a_second_lasts_ten_seconds():
-    one = proven(None)
-    assert (one.is_current(SECOND, LIE), one.needs_nonce) == (True, False)
-    await asyncio.sleep(UNDATED_S + 0.1)
     assert one.needs_nonce
 
 

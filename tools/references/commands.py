@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 
 _OF_TYPER: Final = ("help", "install_completion", "show_completion")
 """Options that every Typer program has; the page says so once."""
+_OF_CONNECTION: Final = [
+    f"`--{name}`" for name in ("url", "api-key", "ca-file", "cert-file", "cert-key-file", "feed-url", "proxy")
+]
 _SHARED_BY: Final = 6
 """An option of so many commands is explained once for all of them."""
 
@@ -28,6 +31,7 @@ def render() -> str:
     count = Counter(_row(option) for _, command in commands for option in _options(command))
     shared = [row for row, times in count.items() if times >= _SHARED_BY]
     lines = ["## Shared options", "", "| | |", "|---|---|", *shared, ""]
+    lines += [f"The *options of a connection* are {', '.join(_OF_CONNECTION)}.", ""]
     for panel in dict.fromkeys(panels.values()):
         lines += [f"## {panel}", ""]
         lines += [_section(" ".join(path), command, shared) for path, command in commands if panels[path[1]] == panel]
@@ -60,6 +64,7 @@ def _section(name: str, command: Any, shared: list[str]) -> str:
         lines += ["| | |", "|---|---|", *rows, ""]
     others = ", ".join(f"`{option.opts[0]}`" for option in options if _row(option) in shared)
     if others:
+        others = others.replace(", ".join(_OF_CONNECTION), "those of a connection")
         lines += [f"[Shared](#shared-options): {others}.", ""]
     return "\n".join(lines)
 

@@ -141,7 +141,7 @@ def rows_of(
         if (balance := balances[holding]) is not None:
             balance = balances[holding] = EXACT.add(balance, Decimal(line["amount"]))
         changed[holding] = line["balance"] = None if balance is None else f"{balance:f}"
-    rows, values = {what: rows_in(what, stretch.get(what, ())) for what in COLUMNS}, position._asdict()
+    rows, values = {what: rows_in(what, stretch[what]) for what in COLUMNS}, position._asdict()
     for what in _NUMBERED:
         rows[what] = [[number, *row] for number, row in enumerate(rows[what], values[f"{what}_id"] + 1)]
         values[f"{what}_id"] += len(rows[what])

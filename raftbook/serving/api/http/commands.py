@@ -67,6 +67,7 @@ def _endpoints(command: str, tag: str, description: str, *routes: _Route, exampl
                 problem_codes.SUBMITTING,
                 problem_codes.ONE_COMMAND if is_one else problem_codes.STAMPED,
                 problem_codes.NEW_ORDERS if not is_one or COMMANDS[command] in OF_NEW_ORDERS else {},
+                problem_codes.PAYING if command in (MANY, "transfer", "transfer_list") else {},
                 problem_codes.WAIVING if command in (MANY, "waive_references") else {},
                 problem_codes.WITH_BODY,
             ),

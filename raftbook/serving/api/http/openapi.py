@@ -170,8 +170,9 @@ class _Schemas:
         for name, fields in _EITHER.items():
             self.components[name] |= _rule(oneOf=[*map(_having, fields)])
         # A price of null needs an `order_type`, or an amount.
-        priced = {"properties": {"price": {"not": {"type": "null"}}}}
-        self.components["NewOrderForm"]["allOf"][0]["anyOf"] = [priced, *map(_having, ("order_type", *_SIZES[1:]))]
+        priced = [{"properties": {"price": {"not": {"type": "null"}}}}, *map(_having, ("order_type", *_SIZES[1:]))]
+        self.components["NewOrderForm"]["allOf"][0]["anyOf"] = priced
+        self.components["ListOrderForm"] |= _rule(anyOf=priced)
         # Each order of a list has at most one of `quantity`, `spend` and `proceeds`. Only an exit order may omit all.
         sized = {"anyOf": [*map(_having, _SIZES)]}
         self.components["ListOrderForm"]["not"] = {"anyOf": [_having(*two) for two in combinations(_SIZES, 2)]}

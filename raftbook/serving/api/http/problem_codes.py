@@ -68,13 +68,14 @@ PROTECTED: Final[Codes] = {
 # A linearizable read sends a tick through the log, so it can be refused like a command.
 READING: Final[Codes] = {429: ("busy",), 503: ("not_caught_up", "no_quorum"), 507: ("storage_full",)}
 SUBMITTING: Final[Codes] = {
-    409: ("feature_not_enabled", "majority_needed", "too_many_payees"),
+    409: ("feature_not_enabled", "majority_needed"),
     429: ("busy",),
     503: ("draining", "not_caught_up"),
     507: ("storage_full",),
 }
 NEW_ORDERS: Final[Codes] = {409: ("orders_refused",)}
 ONE_COMMAND: Final[Codes] = {409: REFUSALS, 503: ("outcome_unknown",)}
+PAYING: Final[Codes] = {409: ("too_many_payees",)}
 WAIVING: Final[Codes] = {409: ("nothing_waived",)}
 STAMPED: Final[Codes] = {409: ("stamp_refused",)}
 WITH_BODY: Final[Codes] = {413: ("body_too_large",), 415: ("unsupported_media_type",)}

@@ -25,8 +25,8 @@ export async function readRoster(api, admin, file, deposits, columns, choices) {
   const amounts = deposits.trim().split(/(?<=[A-Za-z]\d*)[\s,;]+/).filter(Boolean);
   const named = columns.split(/[;,](?=[^;,=]*=)/).filter((text) => text.trim() !== "");
   const { document: listed, node } = await api.get("/v1/keys?consistency=linearizable");
-  // A node of an earlier release refuses fields that it does not know, so empty ones are left out.
-  const body = { file: encoded, deposits: amounts, columns: named.length > 0 ? named : undefined, ...Object.fromEntries(Object.entries(choices).filter(([, value]) => value)) };
+  const chosen = Object.entries(choices).filter(([, value]) => value);
+  const body = { file: encoded, deposits: amounts, columns: named, ...Object.fromEntries(chosen) };
   /** @type {Record<string, string> | undefined} */
   let hashes = admin === null ? undefined : {};
   for (let count = 0; count < MOST_READINGS; count += 1) {

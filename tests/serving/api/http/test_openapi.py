@@ -229,7 +229,13 @@ async def test_a_field_accepts_exactly_the_values_that_its_schema_allows(documen
 
 async def test_the_order_list_schema_and_the_parser_agree_on_which_orders_need_a_size(document):
     check, form = OpenApiCheck(document), {"$ref": "#/components/schemas/NewListForm"}
-    sizes = [{}, {"quantity": "1"}, {"spend": "1"}, {"quantity": "1", "proceeds": "1"}]
+    sizes = [
+        {},
+        {"quantity": "1"},
+        {"spend": "1"},
+        {"quantity": "1", "proceeds": "1"},
+        {"quantity": "1", "price": None},
+    ]
     for list_type, first, second in product(("oco", "oto"), sizes, sizes):
         orders = [{"side": "buy", **first}, {"side": "buy", **second}]
         command = {"op": "new_list", **bracket(list_type=list_type, orders=orders)}
