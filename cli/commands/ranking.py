@@ -95,7 +95,7 @@ def ranking(
         if found["accounts"] and not any(row["name"] for row in found["accounts"]):
             tell(f"nobody of {roster} is in the ranking; for pseudonyms, use the admin key that imported it")
     if since and not found["accounts"]:
-        tell("--since leaves no account: it leaves out all that got money before that time; try an earlier one")
+        tell("the ranking is empty, since every account got money before --since; give an earlier time")
     rows = (
         {**row, "asset": found["asset"], "without": ", ".join(row["unpriced"]) or None} for row in found["accounts"]
     )

@@ -45,5 +45,5 @@ def ask_first(
         return
     print(f"{consequence}\nTo go on, type {word}: ", end="", file=sys.stderr, flush=True)
     if sys.stdin.readline().strip() != word:
-        tell(f"that is not {word}; nothing was changed")
+        tell(f"you did not type {word}, so nothing was changed; run the command again to confirm")
         raise typer.Exit(ExitCode.FAILED)

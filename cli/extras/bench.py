@@ -115,13 +115,13 @@ def bench(
             if value not in (None, False, []) and subject not in with_subjects:
                 raise WrongUsageError(f"{name} does not go with {subject}; use it with {' or '.join(with_subjects)}")
     if interval_ms is not None and interval_ms != 0 and not 50 <= interval_ms <= 10_000:
-        raise WrongUsageError("--interval-ms is 0, or 50 to 10000")
+        raise WrongUsageError("--interval-ms is out of range; give 0, or 50 to 10000")
     if days is not None and days > 10_000:
-        raise WrongUsageError("--days is at most 10000")
+        raise WrongUsageError("--days is too large; give at most 10000")
     if database is not None and not database.startswith(("postgresql://", "postgres://")):
         raise WrongUsageError("--database must be a URL that begins with postgresql://")
     if data_dir is not None and not data_dir.is_dir():
-        raise WrongUsageError(f"--data-dir {data_dir} is not a folder")
+        raise WrongUsageError(f"--data-dir {data_dir} is not a folder; create it, or name another")
 
     instead = [name for name, is_wanted in of_engine.items() if is_wanted]
     subjects = SUBJECTS[:-1] if subject == "all" else instead or [subject]

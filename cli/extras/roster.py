@@ -85,7 +85,7 @@ def _content(file: str) -> bytes:
     except InvalidCommandError as error:
         raise WrongUsageError(f"{file}: {error}") from error
     except OSError as error:
-        raise WrongUsageError(f"cannot read {file}: {error.strerror}") from error
+        raise WrongUsageError(f"cannot read {file}: {error.strerror}; check the path of the roster") from error
 
 
 def _admin_secret(access: Access) -> bytes | None:

@@ -80,15 +80,15 @@ def simulate(
     simulated. The same seed always gives the same run. The exit code is 1 if a check fails.
     """
     if nodes is not None and nodes > MAX_NODES:
-        raise WrongUsageError(f"--nodes takes 1 to {MAX_NODES}")
+        raise WrongUsageError(f"--nodes is out of range; give 1 to {MAX_NODES}")
     if story and (seed is None or seeds not in (None, 1)):
-        raise WrongUsageError("--story tells one life; name it with --seed")
+        raise WrongUsageError("--story prints one run; choose it with --seed")
     for name in ("seed", "seeds", "nodes", "steps", "accidents", "payments", "without"):
         if remedies and context.params[name]:
-            raise WrongUsageError(f"--remedies chooses the lives for each remedy; leave out --{name}")
+            raise WrongUsageError(f"--remedies chooses its own runs; leave out --{name}")
     steps = steps if steps is not None else DEFAULT_STEPS
     if write is not None and not remedies:
-        raise WrongUsageError("--write goes with --remedies")
+        raise WrongUsageError("--write saves the results of --remedies; add that option")
     if (remedies or without is not None) and is_compiled():
         _become_plain_python(context)
     jobs = jobs if jobs is not None else os.cpu_count() or 1
@@ -97,7 +97,9 @@ def simulate(
     remedy = None if without is None else _remedy_named(without)
     accidents = accidents or (remedy is not None and remedy.life is _life("--accidents"))
     if accidents and payments:
-        raise WrongUsageError("--payments has faults of its own; leave out --accidents, or a remedy against them")
+        raise WrongUsageError(
+            "--payments cannot simulate operators' mistakes; leave out --accidents, and any remedy for such a mistake"
+        )
     kind = "--accidents" if accidents else "--payments" if payments else ""
     with nullcontext() if remedy is None else switched_off(remedy):
         if story:
@@ -274,7 +276,7 @@ def _find_faults(jobs: int, write: str | None, output: OutputFormat | None) -> i
     print_result(rows, output, lambda rows: FittingTable("raftbook simulate --remedies", REMEDIES_COLUMNS, rows))
     missing = [finding.remedy.name for finding in findings if finding.seed is None]
     if missing:
-        tell(f"no seed up to {MAX_SEEDS} shows what is missing without: {', '.join(missing)}")
+        tell(f"no seed up to {MAX_SEEDS} fails when these remedies are disabled: {', '.join(missing)}")
     return 1 if missing else 0
 
 

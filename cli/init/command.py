@@ -79,7 +79,7 @@ def init(
     except ConfigError as error:
         raise WrongUsageError(str(error)) from error
     except OSError as error:
-        raise RaftbookError(f"cannot write to {folder}: {error.strerror}; mend that, or name another folder") from error
+        raise RaftbookError(f"cannot write to {folder}: {error.strerror}; fix that, or name another folder") from error
     if len(venue.hosts) == 2:
         tell("warning: two nodes stop trading when either fails; three survive the loss of one")
     if venue.runs_here:

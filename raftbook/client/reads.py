@@ -115,7 +115,9 @@ class Reads(Connected):
         if client_order_id is None or (
             name is None and (name := await self._connection.own.name(self._connection.get)) is None
         ):
-            raise ValueError("give order_id, or both account and client_order_id")
+            raise ValueError(
+                "the order is not named; the order is not named; give order_id, or both account and client_order_id"
+            )
         path = path_of_order(name, client_order_id)
         return cast("Order", document_of(await self._connection.read(path, read)))
 
@@ -404,7 +406,7 @@ class Reads(Connected):
         to include, up to 1,000.
         """
         if include_ended and ended is not None:
-            raise ValueError("give include_ended or ended, not both")
+            raise ValueError("ended limits the ended instruments, and include_ended lists all; give one of them")
         if include_ended and symbol is None:
             return documents_of(await self._connection.read("/v1/instruments", read, all="true"), "Instrument")
         return documents_of(await self._read_some("/v1/instruments", read, symbol, ended), "Instrument")

@@ -103,7 +103,7 @@ def test_error_messages_refer_to_command_line_options_and_commands(run):
         ("correct trade 9 --reason x", 1, "the latest trade has the id 2"),
         ("correct trade 9 --reason x --yes", 1, "the latest trade has the id 2"),
         ("correct trade 1 --reason ''", 2, "--reason"),
-        ("correct settlement RACE --reason x", 2, "exactly one of --price"),
+        ("correct settlement RACE --reason x", 2, "give one new result"),
         ("correct settlement RACE --price 1 --reason x --yes", 1, "for a question, give --winner or --void"),
         ("correct settlement RAIN --winner ANN --reason x --yes", 1, "`raftbook question list`"),
         ("question settle RACE --winner DAN", 1, "its answers are ANN, BEN, CAT"),

@@ -329,7 +329,7 @@ class TestSubmitFile:
     def test_empty_input_exits_with_0_and_says_that_nothing_was_submitted(self, at_node):
         finished = at_node("n1", "submit", "--file", "-", input="")
         assert (finished.exit_code, finished.stdout) == (0, "")
-        assert finished.stderr == "raftbook: nothing was submitted: there are no orders in standard input\n"
+        assert finished.stderr == "raftbook: nothing was submitted, since there are no orders in standard input\n"
 
     def test_each_line_on_stdin_is_answered_before_the_next_line_is_written(self, cluster):
         process = subprocess.Popen(

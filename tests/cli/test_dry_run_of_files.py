@@ -124,7 +124,7 @@ def test_the_role_of_a_key_is_ignored_if_the_cluster_requires_no_keys(both):
 
 @pytest.mark.parametrize(("has_quorum", "words"), [(False, "no quorum"), (True, "the disk is full at n1")])
 async def test_a_dry_run_fails_if_the_cluster_has_no_quorum_or_a_full_disk(has_quorum, words):
-    cluster = {"quorum": has_quorum, "nodes": [{"id": "n1", "reachable": True, "storage_full": True}]}
+    cluster = {"quorum": has_quorum, "nodes": [{"id": "n1", "is_voter": True, "reachable": True, "storage_full": True}]}
     with pytest.raises(RaftbookError, match=f"nothing would be executed now; {words}"):
         await check_cluster(SimpleNamespace(cluster=AsyncMock(return_value=cluster)))
 

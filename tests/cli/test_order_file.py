@@ -236,7 +236,7 @@ def test_from_line_past_the_last_order_reports_that_nothing_was_submitted(tmp_pa
     with served_node() as url:
         result = CliRunner().invoke(app, ["submit", "--file", str(file), "--from-line", "2", "--url", url])
     assert (result.exit_code, result.stdout) == (0, "")
-    assert result.stderr == "raftbook: nothing was submitted: there are no orders from line 2 on\n"
+    assert result.stderr == "raftbook: nothing was submitted, since there are no orders from line 2 on\n"
 
 
 def piped(text, url, *options):

@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftbook.client import RaftbookClient
+from raftbook.client.connection import ClusterConnection
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import NoQuorumError
 from raftbook.notary.notes import Note
@@ -148,11 +149,11 @@ async def test_an_instance_follows_a_jump_of_the_log_time_without_going_stale(ve
 
 
 @pytest.mark.wide
-async def test_an_instance_takes_no_nonce_whose_second_a_relay_has_left_out(venue):
-    for url, app in list(venue.apps.items()):
-        venue.apps[url] = lambda scope, *rest, app=app: app(
-            {**scope, "query_string": scope["query_string"].replace(b"dated=true", b"dated=false")}, *rest
-        )
+async def test_an_instance_takes_no_nonce_whose_second_a_relay_has_left_out(venue, monkeypatch):
+    def without_date(connection, path, parameters, voters, signed=ClusterConnection.signed):
+        return signed(connection, path, {name: one for name, one in parameters.items() if name != "dated"}, voters)
+
+    monkeypatch.setattr(ClusterConnection, "signed", without_date)
     instance = await venue.instance()
     assert not instance.auditor.has_confirmed
     with pytest.raises(NoQuorumError, match="another request"):

@@ -169,7 +169,7 @@ def trade(
 ) -> None:
     """Busts (takes back) a trade. The effect is that of the opposite trade, and the fees go back. The orders stay."""
     if (trade_id is None) == (order_id is None):
-        raise WrongUsageError("give either the id of a trade or --order-id")
+        raise WrongUsageError("say what to correct: give the id of one trade, or --order-id for all trades of an order")
     if order_id is None:
         _carry_out(CorrectTrade, {"trade_id": trade_id, **fields}, access, output, dry_run=dry_run, yes=yes)
     else:
@@ -192,7 +192,9 @@ def settlement(
 ) -> None:
     """Corrects a settlement's result within 30 days. Each position gets or pays the difference."""
     if [price, winners or None, fields["void"]].count(None) != 2:
-        raise WrongUsageError("give exactly one of --price for a contract, and --winner and --void for a question")
+        raise WrongUsageError(
+            "give one new result: --price for a contract, or either --winner or --void for a question"
+        )
     if price is None:
         fields = {"question": name, **fields, **_won_by(winners)}
     else:
@@ -274,7 +276,7 @@ def add(
 def edit(*, fields: Edited, access: Access, output: options.Output = None) -> None:
     """Changes the title or rules of an unsettled prediction market question. Everybody sees when it was edited."""
     if fields["title"] is None and fields["rules"] is None:
-        raise WrongUsageError("give --title, --rules or both")
+        raise WrongUsageError("nothing to change; nothing to change; give --title, --rules or both")
     submit_and_report(EditQuestion, _with_line_feeds(fields), access=access, output=output)
 
 
@@ -298,7 +300,7 @@ def settle(
     --refund cannot be undone, so in a script it needs --yes.
     """
     if sum(map(bool, (winners, fields["void"], refund))) != 1:
-        raise WrongUsageError("give exactly one of --winner, --void and --refund")
+        raise WrongUsageError("give one result: --winner, --void or --refund")
     if not refund:
         if allow_debt:
             raise WrongUsageError("--allow-debt needs --refund; a result leaves no debt")
@@ -328,7 +330,7 @@ def list_questions(
     if name is None:
         found = list(talk(access, lambda client: client.questions(ended=ended, **read._asdict())))
     elif ended is not None:
-        raise WrongUsageError("give either a question or --ended")
+        raise WrongUsageError("--ended limits the list of all questions; leave it out to show one question")
     elif one := talk(access, lambda client: client.question(name, **read._asdict())):
         found = [one]
     else:

@@ -46,7 +46,11 @@ async def _trades_of(client: RaftbookClient, order_id: int) -> list[int]:
     order = await client.order(order_id=order_id, consistency="linearizable")
     fills = await client.fills(account=order["account"], order_id=order_id, limit="all", at_least=client.log_index)
     if sum(Decimal(fill["quantity"]) for fill in fills) < Decimal(order["filled_quantity"]):
-        raise ProblemError(404, "unknown_trade", f"this node's history lacks trades of order {order_id}; try another")
+        raise ProblemError(
+            404,
+            "unknown_trade",
+            f"this node's history lacks trades of order {order_id}; give the --url of another node",
+        )
     if not fills:
         raise ProblemError(404, "unknown_trade", f"order {order_id} has no trades; `raftbook fills` shows order ids")
     return sorted({fill["trade_id"] for fill in fills}, reverse=True)

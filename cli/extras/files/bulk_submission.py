@@ -101,7 +101,7 @@ def submit_file(file: str, options: FileOptions, *, access: Access, output: Outp
             _save(lost_answers)
         if not bulk.counts:
             where = f"from line {options.from_line} on" if options.from_line > 1 else f"in {_name_of(file)}"
-            tell(f"nothing was submitted: there are no orders {where}")
+            tell(f"nothing was submitted, since there are no orders {where}")
     if bulk.counts["accepted"] < bulk.counts.total() or (bulk.repeated and count is not None and not options.resume):
         raise typer.Exit(ExitCode.FAILED)
 
