@@ -182,3 +182,4 @@ def test_the_command_line_pays_a_hold_in_parts_and_finds_them(tmp_path):
         assert re.match("deal of 7: released .* transfer 7 20 GOLD .* to 8 from the hold deal$", run("payment", "deal"))
         assert re.match(r"late of 7: refused at .* UTC \(hold_not_open", run("payment", "late"))
         assert run("payment", "never") == "never of 7: not found"
+        assert "has not seen the account 77" in run("payment", "deal", "--owner", "77")

@@ -8,7 +8,7 @@ import typer
 
 from cli.common import options
 from cli.common.access import Access, own_words_for_gaps, read_table, talk
-from cli.common.diagnosis import of_account
+from cli.common.diagnosis import of_account, warn_of_account
 from cli.common.submission import submit_and_report, submits, with_plain_numbers
 from cli.display.errors import WrongUsageError, tell_gap
 from cli.display.output import print_result, wants_table
@@ -17,6 +17,7 @@ from cli.display.spreadsheet import BALANCE_COLUMNS, HOLD_COLUMNS, MONEY_COLUMNS
 from cli.display.tables import FittingTable
 from cli.display.venue import HOLDS, MONEY, POSITIONS
 from raftbook.vocabulary.commands import AddAsset, Capture, Deposit, Hold, Release, Transfer, TransferList, Withdraw
+lazy from raftbook.client import Payment, RaftbookClient
 
 app = typer.Typer()
 asset_app = typer.Typer(help="Add an asset, or list all assets.", no_args_is_help=True)
@@ -199,8 +200,16 @@ def payment(
 ) -> None:
     """Shows what became of a payment or a hold: accepted, refused, open, captured, released, expired, or not found."""
     names: dict[str, Any] = {"account": options.or_unset(account), "owner": options.or_unset(owner), **read._asdict()}
+
+    async def look_up(client: RaftbookClient) -> Payment:
+        found = await client.payment(reference=reference, **names)
+        if found["status"] == "not_found":
+            for name in dict.fromkeys((account, owner)):
+                await warn_of_account(client, name)
+        return found
+
     with own_words_for_gaps():
-        found = talk(access, lambda client: client.payment(reference=reference, **names))
+        found = talk(access, look_up)
     tell_gap(found.get("complete_from", 0))
     print_result(dict(found), output, payment_lines)
 

@@ -216,3 +216,7 @@ class TestARequestThatMustNotRunTwice:
         with pytest.raises(kind, match=text):
             await self.send(venue)
         assert len(venue.asked) == requests
+
+
+def test_a_shard_that_a_gateway_cannot_reach_is_unreachable_for_a_retry_loop():
+    assert isinstance(failure_of_all([ProblemError(503, "shard_unreachable", "no node answers")]), UnreachableError)
