@@ -122,11 +122,13 @@ HISTORY: Final = Part(
 CLIENT: Final = Part(
     {
         **whole("client", "sending.outgoing sending.pending sending.pipelining sending.submitting policy.failures"),
-        "client.sending.session": (
-            "__aexit__ _close _abandon_commands settled submit _is_full _admit_waiting send _check_open _add _queue "
-            "_run _end _watch _abort _send* _wait_for_pending _answer* _heard _done _report _expire _give_up _forget"
+        "client.sending.session": "__aexit__ _close settled submit _is_full _admit_* send _check_open _add",
+        "client.sending.driver": (
+            "close release _abandon_commands send add _run _end _check _leave_* _abort _send_* _wait_for_pending "
+            "_answer* _heard _done _report _expire _give_up _forget"
         ),
-        "client.sending.order_lines": "write read _take leave end submit request_of _check _may_* _form_of",
+        "client.sending.order_connection": "add write _read _take _keep_time leave end",
+        "client.sending.call_connection": "submit _check _may_* _form_of",
         "client.policy.nodes": "move_on *may_* is_wrong_cluster is_passing_fault failure_of_all",
         "client.transport.http": "_send _check_delay",
         "client.transport.search": "send_once",

@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, contextmanager, nullcontext
 from copy import copy
 from functools import partial
@@ -15,8 +15,8 @@ from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes, checked_urls_of, is_https, urls_of_members
 from raftbook.client.policy.slots import LaterRequest, SharedRequest
-from raftbook.client.sending.batch_sender import Mode, Terms
-from raftbook.client.sending.order_lines import Lines
+from raftbook.client.sending.batch_sender import CallSettings, Mode
+from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.outgoing import is_definite
 from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import PendingCommands
@@ -79,14 +79,14 @@ class ClusterConnection:
         self.feed_pools = PerLoop(FeedPool)
         self._learning = PerLoop(SharedRequest[object])
         self._learning_later = PerLoop(LaterRequest)
-        self.lines = PerLoop(partial(Lines, http)) if http.has_own_transport else None
-        self.submitting = Submitting(http, nodes, self.pending, self.lines)
+        self.calls = PerLoop(partial(CallConnections, http)) if http.has_own_transport else None
+        self.submitting = Submitting(http, nodes, self.pending, self.calls)
 
     async def aclose(self) -> None:
         """Closes all connections, feeds and sessions."""
         async with AsyncExitStack() as closing:  # The stack runs these in reverse order, even if one is canceled.
-            if self.lines is not None:
-                closing.push_async_callback(self.lines.close, Lines.close)
+            if self.calls is not None:
+                closing.push_async_callback(self.calls.close, CallConnections.close)
             closing.push_async_callback(self.http.aclose)
             closing.push_async_callback(self._learning_later.close, LaterRequest.close)
             await self.leader.close()
@@ -104,7 +104,7 @@ class ClusterConnection:
         other.nodes = Nodes(list(checked_urls), are_all=True)
         other.leader = LeaderPreference(self.http, other.nodes)
         other.pending = PendingCommands(self.http)
-        other.submitting = Submitting(self.http, other.nodes, other.pending, self.lines)
+        other.submitting = Submitting(self.http, other.nodes, other.pending, self.calls)
         other.fetcher = Fetcher()
         return other
 
@@ -134,15 +134,17 @@ class ClusterConnection:
     ) -> list[Report]:
         """Runs a call with results of `documents` and `filled`, at a node that stays the client's until it ends."""
         await self.choose_node()
-        terms = Terms(mode, len(documents), wait_s, self.timeout_s if busy_s is None else busy_s, self.timeout_s)
+        settings = CallSettings(
+            mode, len(documents), wait_s, self.timeout_s if busy_s is None else busy_s, self.timeout_s
+        )
         with self.leader as reported:
-            reports = await self.submitting.call(documents, terms)
+            reports = await self.submitting.call(documents, settings)
             if mode is Mode.ONCE and not all(map(is_definite, reports)):
                 self.leader.doubt()
             elif reports:
                 reported(reports[-1])
-            if mode is Mode.CALL and self.http.outcomes.strays:
-                await self.submitting.cancel_strays(documents, reports, terms)
+            if mode is Mode.CALL and self.http.outcomes.orphans:
+                await self.submitting.cancel_orphans(documents, reports, settings)
         return reports
 
     def documents(self, commands: Iterable[CommandLike]) -> list[Mapping[str, object]]:
@@ -150,8 +152,8 @@ class ClusterConnection:
 
     @contextmanager
     def pipeline(self, window: int, batch: int, stall_timeout_s: float) -> Iterator[Pipeline]:
-        terms = Terms(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self.timeout_s)
-        sender = self.submitting.open_sender(terms)
+        settings = CallSettings(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self.timeout_s)
+        sender = self.submitting.open_sender(settings)
         try:
             with self.leader as reported:
                 yield Pipeline(self.submitting, sender, window, reported, self.filled)
@@ -210,10 +212,10 @@ class ClusterConnection:
     def collector(self) -> Collector:
         return Collector(self.http, self.nodes.round(), self.timeout_s, self.fetcher)
 
-    def session(self, make: Callable[..., Session], **options: object) -> Session:
+    def session(self, **options: Any) -> Session:
         streams = self.streams(wants_binary=self._encoding == "json" and binary.IS_COMPILED)
         options |= {"own": self.own, "learn_account": self._account_for_commands}
-        return make(streams, leader=self.leader, choose_node=self.choose_node, pending=self.pending, **options)
+        return Session(streams, leader=self.leader, choose_node=self.choose_node, pending=self.pending, **options)
 
     def feed_streams(self, feed_urls: Sequence[str] = ()) -> FeedStreams:
         return FeedStreams(self.streams(), self.feed_pools, feed_urls)

@@ -99,7 +99,7 @@ class Streaming(Connected):
         entering the block raises TypeError. To keep your quotes through restarts of nodes, use `watch` instead.
         """
         return self._connection.session(
-            Session, max_outstanding=max_outstanding, cancel_on_disconnect=id_text(cancel_on_disconnect)
+            max_outstanding=max_outstanding, cancel_on_disconnect=id_text(cancel_on_disconnect)
         )
 
 

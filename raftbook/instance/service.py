@@ -15,8 +15,8 @@ from typing import Any, Final, Literal, NoReturn, cast
 
 from raftbook.basics.near_names import check_symbol
 from raftbook.client import Feed, RaftbookClient, Session
-from raftbook.client.connection import connection_of
 from raftbook.client.live.feed import CONNECTION_PATIENCE_S
+from raftbook.client.sending.session import driver_of
 from raftbook.client.transport import binary
 from raftbook.client.values.answers import Answer
 from raftbook.cluster.config.cluster import LimitsConfig
@@ -28,7 +28,7 @@ from raftbook.instance.venue import VENUE, Venue
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.security.authentication import unauthenticated
 from raftbook.serving.forwarding.channel import ForwardingChannel
-from raftbook.serving.forwarding.upstream import Outcome, Upstream
+from raftbook.serving.forwarding.upstream import ReportsOrError, Upstream
 from raftbook.serving.server.formats.problems import unexpected
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.exchange_service import (
@@ -168,18 +168,24 @@ class _InstanceChannel(ForwardingChannel):
         self._local: dict[Place, Subscription] = {}
         self._finding: dict[Place, asyncio.Task[None]] = {}
         self._was_told_stale = False
-
-    @property
-    def _relay(self) -> Relay | None:
-        return cast("Relay | None", self._sessions.get(VENUE))
+        self._relay: Relay | None = None
 
     @property
     def outstanding(self) -> int:
         return self._outstanding + (0 if self._relay is None else len(self._relay.relayed))
 
-    def _new_session(self, upstream: Upstream, max_outstanding: int) -> Session:
-        make = partial(Relay, self._venue, self.client.outlet, self._expect, lambda: self._outstanding > 0)
-        return connection_of(upstream.client).session(make, max_outstanding=max_outstanding)
+    async def _session(self, upstream: Upstream) -> Session:
+        session = await super()._session(upstream)
+        if self._relay is None or self._relay.driver is not driver_of(session):
+            outlet = self.client.outlet
+            self._relay = Relay(driver_of(session), self._venue, outlet, self._expect, lambda: self._outstanding > 0)
+        return session
+
+    async def _finish(self) -> None:
+        try:
+            await super()._finish()
+        finally:
+            self._relay = None  # It refers to this channel, and an instance rarely collects garbage.
 
     def _enter(self, requests: Sequence[CommandRequest]) -> None:
         for account in {request.command.account for request in requests if _may_trade(request.command)}:
@@ -204,7 +210,7 @@ class _InstanceChannel(ForwardingChannel):
     def _tell(self, request: CommandRequest, answer: asyncio.Future[Any]) -> None:
         if answer.cancelled():
             return  # The client is gone.
-        outcome: Outcome
+        outcome: ReportsOrError
         if (error := answer.exception()) is None:
             self._venue.told(answer.result())
             outcome = [dict(answer.result())]

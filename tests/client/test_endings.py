@@ -30,7 +30,7 @@ async def in_time():
 class Connection:
     """Says what is put into `incoming`; an exception there is raised."""
 
-    home = None
+    owning_loop = None
     pieces = 0
     is_binary = False
     message_bytes = 0
@@ -219,7 +219,7 @@ async def test_a_command_refused_as_busy_is_resent_only_once_if_the_connection_a
 async def test_a_session_whose_client_is_closed_ends():
     ended = StreamEndedError("this client is closed")
     async with Session(ScriptedStreams(Connection(StreamEndedError("gone")), ended)) as session:
-        while session._failure is None:  # noqa: ASYNC110 (bounded by in_time)
+        while not session.has_ended:  # noqa: ASYNC110 (bounded by in_time)
             await asyncio.sleep(0.001)
         with pytest.raises(UnreachableError, match="client is closed"):
             session.send({"op": "new", "client_order_id": "a"})

@@ -28,7 +28,7 @@ def add_node(nodes):
 async def test_each_part_of_a_client_notices_a_new_node_with_one_request(client, add_node, part):
     async with {"session": client.session(), "book": client.local_book("ACME")}.get(part, nullcontext()):
         await client.submit(new("a"))
-        await client.submit(new("b"))  # This opens the line for orders.
+        await client.submit(new("b"))  # This opens the WebSocket for orders.
         paths = requests_of(client)
         add_node()
         for _ in range(60):

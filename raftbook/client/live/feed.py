@@ -144,7 +144,7 @@ class Feed:
     def stale_since(self) -> int | None:
         """The time, in ns since the epoch, from which the feed may be out of date; None while it is up to date."""
         connection = None if self._subscription is None else self._subscription.connection
-        if connection is not None and connection.has_socket and connection.home.is_gone:
+        if connection is not None and connection.has_socket and connection.owning_loop.is_gone:
             # A forked child has no task that would mark the feed as stale.
             return self._freshness.stale_since or connection.heard.epoch_ns
         return self._freshness.stale_since
@@ -179,7 +179,7 @@ class Feed:
             if subscription is None:
                 continue
             if self._checks_loop and subscription.connection.has_socket:
-                subscription.connection.home.check("feed")
+                subscription.connection.owning_loop.check("feed")
             try:
                 message = await subscription.receive()
                 if message.get("type") == "error":

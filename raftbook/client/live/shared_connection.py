@@ -17,7 +17,7 @@ from typing import Final
 lazy from websockets.exceptions import ConcurrencyError
 
 from raftbook.client.policy.failover_policy import Trouble
-from raftbook.client.policy.loops import Home
+from raftbook.client.policy.loops import OwningLoop
 from raftbook.client.transport.silence import Moment, SilenceWatch
 from raftbook.client.transport.stream_connection import FELL_BEHIND, StreamConnection, StreamEndedError, Streams
 
@@ -30,10 +30,10 @@ The oldest message does not count, since it may be a snapshot of any size.
 """
 
 type Message = dict[str, object]
-type Place = tuple[object, object]
+type SubscriptionKey = tuple[object, object]
 
 
-def place_of(names: Mapping[str, object]) -> Place:
+def place_of(names: Mapping[str, object]) -> SubscriptionKey:
     return names.get("channel"), names.get("account") or names.get("symbol")
 
 
@@ -73,12 +73,14 @@ class Subscription:
                 raise self._ended_by
             if self._waiter is not None and not self._waiter.done():
                 raise ConcurrencyError("another task is already reading this feed")
-            self._waiter = self.connection.home.loop.create_future()
+            self._waiter = self.connection.owning_loop.loop.create_future()
             await self._waiter
         return self._unread.popleft()[0]
 
     async def close(self) -> None:
-        await self.connection.home.run(partial(self.connection.remove, self, StreamEndedError("the feed was closed")))
+        await self.connection.owning_loop.run(
+            partial(self.connection.remove, self, StreamEndedError("the feed was closed"))
+        )
 
     def put(self, message: Message, size_bytes: int = 0) -> bool:
         """Adds a message to the buffer, and returns whether there is room for more."""
@@ -101,16 +103,16 @@ class SharedConnection:
 
     def __init__(self, streams: Streams, url: str) -> None:
         self.url = url
-        self.home = Home.here()
+        self.owning_loop = OwningLoop.here()
         self.has_ended = False
         self.has_socket = False
         """Whether the connection has a socket. An exchange in memory has none, is never silent, and survives a fork."""
         self.lacks_cluster_id = False
         """True if the client did not know its cluster's id when the connection was opened."""
         self._stream: StreamConnection | None = None
-        self._opening: asyncio.Future[Exception | None] = self.home.loop.create_future()
-        self._subscriptions: dict[Place, Subscription] = {}
-        self._leaving: dict[Place, int] = {}
+        self._opening: asyncio.Future[Exception | None] = self.owning_loop.loop.create_future()
+        self._subscriptions: dict[SubscriptionKey, Subscription] = {}
+        self._leaving: dict[SubscriptionKey, int] = {}
         """The request id of each unanswered `unsubscribe`, by place. Messages for these places are dropped."""
         self._numbers = count()
         self._limit = MAX_SUBSCRIPTIONS
@@ -175,9 +177,9 @@ class SharedConnection:
     def ping_at(self, loop_s: float) -> None:
         assert self._silence is not None, "the connection has a socket"
         # Add a margin, since a timer may fire early. The feed would then wait a second for the next ping.
-        self.home.loop.call_at(loop_s + 0.001, self._silence.ping)
+        self.owning_loop.loop.call_at(loop_s + 0.001, self._silence.ping)
 
-    def has_room(self, place: Place) -> bool:
+    def has_room(self, place: SubscriptionKey) -> bool:
         is_usable = not (self.has_ended or self.is_silent)
         return is_usable and place not in self._subscriptions and len(self._subscriptions) < self._limit
 
@@ -231,7 +233,7 @@ class SharedConnection:
             with suppress(asyncio.CancelledError):
                 self._stream = stream = await streams.connect(self.url)
                 self.lacks_cluster_id = streams.http.cluster_id is None
-                self.has_socket = stream.home is not None
+                self.has_socket = stream.owning_loop is not None
                 if self.has_socket:
                     self._silence = stream.watch_silence(streams.nodes, self._mark_late, self._log_index)
                 self._opening.set_result(None)

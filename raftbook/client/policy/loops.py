@@ -23,7 +23,7 @@ def elsewhere(what: str) -> UnusableError:
     )
 
 
-class Home(NamedTuple):
+class OwningLoop(NamedTuple):
     """The process and the event loop that own a connection.
 
     The process id is never cached: servers such as uWSGI fork without running Python's hooks.
@@ -33,8 +33,8 @@ class Home(NamedTuple):
     loop: asyncio.AbstractEventLoop
 
     @staticmethod
-    def here() -> Home:
-        return Home(os.getpid(), asyncio.get_running_loop())
+    def here() -> OwningLoop:
+        return OwningLoop(os.getpid(), asyncio.get_running_loop())
 
     @property
     def is_gone(self) -> bool:
@@ -50,7 +50,7 @@ class Home(NamedTuple):
 
         A caller on another loop only schedules the work, since this loop may not be running.
         """
-        if self == Home.here():
+        if self == OwningLoop.here():
             await work()
         elif not self.is_gone:
             with suppress(RuntimeError):  # The loop was closed meanwhile.
@@ -62,21 +62,21 @@ class PerLoop[T]:
 
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
-        self._values: dict[Home, T] = {}
+        self._values: dict[OwningLoop, T] = {}
 
     def get(self) -> T:
-        key: Any = os.getpid(), asyncio.get_running_loop()  # It equals a Home, and is cheaper to make.
+        key: Any = os.getpid(), asyncio.get_running_loop()  # It equals a OwningLoop, and is cheaper to make.
         if (value := self._values.get(key)) is None:
-            here = Home.here()
-            for home in list(self._values):
-                is_over = home.loop.is_closed() or (len(self._values) >= MOST_LOOPS and not home.loop.is_running())
+            here = OwningLoop.here()
+            for owner in list(self._values):
+                is_over = owner.loop.is_closed() or (len(self._values) >= MOST_LOOPS and not owner.loop.is_running())
                 # After a fork, keep the parent's values: their finalizers could disturb its sockets.
-                if is_over and home.process_id == here.process_id:
-                    self._values.pop(home, None)
+                if is_over and owner.process_id == here.process_id:
+                    self._values.pop(owner, None)
             value = self._values[here] = self._make()
         return value
 
     async def close(self, close: Callable[[T], Coroutine[Any, Any, None]]) -> None:
         """Calls `close` for each value, on its own loop."""
-        for home, value in self._values.copy().items():
-            await home.run(partial(close, value))
+        for owner, value in self._values.copy().items():
+            await owner.run(partial(close, value))

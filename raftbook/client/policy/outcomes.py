@@ -11,8 +11,8 @@ lazy from raftbook.formats.json.documents.accounts import Report
 
 MOST_ACCOUNTS: Final = 1_000
 """The most accounts that one sender's unknown outcomes name. With more, they count for all accounts."""
-STRAY_KEPT_NS: Final = 60 * 10**9
-"""How long after its time limit a stray is remembered, for a `cancel_all` whose report is late."""
+ORPHAN_KEPT_NS: Final = 60 * 10**9
+"""How long after its time limit an orphan is remembered, for a `cancel_all` whose report is late."""
 _OF_OWN_ACCOUNTS: Final = ops_with(Trait.OWN_ACCOUNTS)
 _ACCOUNT_FIELDS: Final = ("account", "to_account", "maker_account", "taker_account")
 
@@ -29,7 +29,7 @@ class Doubt(NamedTuple):
 _NO_DOUBT: Final = Doubt(0, 0, frozenset())
 
 
-class Stray(NamedTuple):
+class Orphan(NamedTuple):
     """A new order or list that may still run, though its caller waits no longer. Without a stamp, it has no sender."""
 
     sender: int | None
@@ -68,7 +68,7 @@ class Outcomes:
         self.listeners: dict[str, list[Listener]] = {}
         self.doubts: dict[int | None, Doubt] = {}
         """The unknown outcomes by sender, with the key None for commands without a stamp."""
-        self.strays: deque[Stray] = deque()
+        self.orphans: deque[Orphan] = deque()
         self._fences: dict[int | None, tuple[int, Report]] = {}
         """For each sender, the stamp number and the report of the command that last ended its unknown outcomes."""
         self._settled_index = 0
@@ -106,7 +106,7 @@ class Outcomes:
                 accounts = before.accounts | accounts_in(command)
             self.doubts[sender] = Doubt(max(number, before.number), max(not_after, before.not_after), accounts)
             if command and command.get("op") in ("new", "new_list"):
-                self.strays.append(Stray(sender, number, not_after, command))
+                self.orphans.append(Orphan(sender, number, not_after, command))
         for listener in self._listeners_of(accounts):
             listener.wake()
 
@@ -120,17 +120,17 @@ class Outcomes:
             self._fences[stamp.sender] = stamp.number, report
             self.settle({stamp.sender: doubt}, report["log_index"] or 0)
 
-    def forget_strays(self, now_ns: int) -> None:
+    def forget_orphans(self, now_ns: int) -> None:
         with self._lock:
-            while self.strays and self.strays[0].not_after + STRAY_KEPT_NS < now_ns:
-                self.strays.popleft()
+            while self.orphans and self.orphans[0].not_after + ORPHAN_KEPT_NS < now_ns:
+                self.orphans.popleft()
 
-    def may_run_after(self, stray: Stray, reports: Sequence[Report]) -> bool:
-        """Whether a stray may run after the first of these commands, which were executed in order with one sender."""
-        number, fence = self._fences.get(stray.sender, (0, None))
-        if reports[0].get("timestamp", 0) > stray.not_after:
+    def may_run_after(self, orphan: Orphan, reports: Sequence[Report]) -> bool:
+        """Whether an orphan may run after the first of these commands, which were executed in order with one sender."""
+        number, fence = self._fences.get(orphan.sender, (0, None))
+        if reports[0].get("timestamp", 0) > orphan.not_after:
             return False
-        if fence is None or number <= stray.number:
+        if fence is None or number <= orphan.number:
             return True
         is_earlier = (fence["log_index"] or 0) < (reports[0]["log_index"] or 0)
         return not (is_earlier or any(one is fence for one in reversed(reports)))

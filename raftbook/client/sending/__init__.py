@@ -2,12 +2,15 @@
 
 own_account.py          fills in the account where a call names none
 outgoing.py             PURE: a command on its way, with its time limit and its stamp
-sender.py               PURE: decides which commands are sent again, and to which node (SENDING.md)
-batch_sender.py         PURE: a sender that plans HTTP requests
-submitting.py           sends batches of commands over HTTP
+sender.py               PURE: decides which commands are sent again, and to which node
+batch_sender.py         PURE: a sender that plans the requests of a call or a pipeline
+order_connection.py     one WebSocket for commands: its writes, its timer, and the node's silence
+call_connection.py      the order connection that plain calls share
+submitting.py           runs a call, over that connection or over HTTP
 pending.py              keeps the order between the calls of a client
-strays.py               PURE: the orders of canceled calls, which `cancel_all` cancels too
+orphans.py              PURE: the orders of canceled calls, which `cancel_all` cancels too
 pipelining.py           submits any number of commands in order, without waiting for each answer
-session.py              order entry over a WebSocket
-order_lines.py          sends commands over a WebSocket, for sessions and single orders
+guard.py                a session's `cancel_on_disconnect`
+driver.py               runs a sender over order connections: reconnects, fails over, and ends each wait
+session.py              what a user calls for order entry over a WebSocket
 """

@@ -43,7 +43,7 @@ class Mode(Enum):
     """Many batches. Each is sent while earlier ones are pending, and each final report restarts the timeout."""
 
 
-class Terms(NamedTuple):
+class CallSettings(NamedTuple):
     """The settings of one call: its mode, the maximum commands in a request (`batch`), and its timeouts.
 
     The caller waits `wait_s` for reports, `busy_s` for a busy node, and at most `timeout_s` for the network.
@@ -87,13 +87,13 @@ class BatchSender(Sender):
     `heard`. If a command is given up, so are all later ones, since they must not run without it.
     """
 
-    def __init__(self, context: Context, numbering: Numbering | None, terms: Terms) -> None:
+    def __init__(self, context: Context, numbering: Numbering | None, settings: CallSettings) -> None:
         super().__init__(context, numbering, None)
-        self.terms = terms
-        self._is_once = terms.mode is Mode.ONCE
+        self.settings = settings
+        self._is_once = settings.mode is Mode.ONCE
         self.failure: BaseException | None = None
         """The error with which a command was given up. Once it is set, no more commands may be added."""
-        self._deadline = context.clock() + terms.wait_s if terms.mode is Mode.CALL else inf
+        self._deadline = context.clock() + settings.wait_s if settings.mode is Mode.CALL else inf
         """The time at which the sender gives up on the commands that have no outcome yet.
 
         A pipeline sets it only once a request has brought no result. So time in which the user's program blocks the
@@ -106,7 +106,7 @@ class BatchSender(Sender):
         """Counts the rewinds, which queue sent commands again. Answers to requests of an earlier round are ignored."""
         self._failures: list[RaftbookError] = []
         """The errors since the last answer with reports."""
-        self._is_patient = terms.mode is Mode.PIPELINE
+        self._is_patient = settings.mode is Mode.PIPELINE
         """Whether to keep retrying after all nodes have failed, even if no node can have received a command."""
         self._drops_pending = False
         """Whether the next resend includes the commands that are pending at a node.
@@ -136,7 +136,7 @@ class BatchSender(Sender):
     def extend(self, commands: Sequence[Outgoing]) -> None:
         assert self.failure is None, "the new commands would run without an earlier one"
         for command in commands:
-            self.add(command, self.terms.wait_s)
+            self.add(command, self.settings.wait_s)
 
     # Choosing the node, and building the next HTTP request.
 
@@ -160,9 +160,9 @@ class BatchSender(Sender):
         An instance gets all the remaining time, up to MAX_WAIT_S, since it does the failover itself.
         """
         if self._is_once:
-            return self.terms.wait_s
+            return self.settings.wait_s
         longest_s = MAX_WAIT_S if self._context.nodes.is_instance else ATTEMPT_WAIT_S
-        return max(0.0, min(longest_s, self.terms.wait_s, self._deadline - self._context.clock()))
+        return max(0.0, min(longest_s, self.settings.wait_s, self._deadline - self._context.clock()))
 
     @property
     def hold_s(self) -> float:
@@ -170,15 +170,17 @@ class BatchSender(Sender):
 
         Those commands are pending at other nodes, and new ones must not overtake them.
         """
-        return self.terms.busy_s if self._is_once else self.attempt_s
+        return self.settings.busy_s if self._is_once else self.attempt_s
 
     def next_post(self) -> PlannedRequest | None:
         self.choose_node()
-        is_ahead = self.terms.mode is Mode.PIPELINE and not self._is_probing
-        if (self._sent and self._rewind_at is None and not is_ahead) or not (commands := self.take(self.terms.batch)):
+        is_ahead = self.settings.mode is Mode.PIPELINE and not self._is_probing
+        if (self._sent and self._rewind_at is None and not is_ahead) or not (
+            commands := self.take(self.settings.batch)
+        ):
             return None
         request = self._request(commands, 0.0 if is_ahead else self.attempt_s, None)
-        is_renewable = self.terms.mode is Mode.PIPELINE and not any(command.may_be_taken for command in commands)
+        is_renewable = self.settings.mode is Mode.PIPELINE and not any(command.may_be_taken for command in commands)
         if is_renewable and self._renewals < MAX_RENEWALS:
             return request._replace(leaves_by=self._context.clock() + HELD_UP_S)
         return request
@@ -188,15 +190,15 @@ class BatchSender(Sender):
             return None
         self.choose_node()
         copies = ((submission_of(one.pending), one) for one in self._sent if one.is_followed and one.pending)
-        for first, commands in runs_of(islice(copies, self.terms.batch)).items():
+        for first, commands in runs_of(islice(copies, self.settings.batch)).items():
             return self._request(commands, min(ATTEMPT_WAIT_S, self.attempt_s), first)
         return None
 
     def _request(self, commands: list[Outgoing], wait_s: float, follows: tuple[str, int] | None) -> PlannedRequest:
-        answer_s = self.terms.timeout_s
-        if self.terms.mode is Mode.CALL or (wait_s and commands[0].stamp is not None):
+        answer_s = self.settings.timeout_s
+        if self.settings.mode is Mode.CALL or (wait_s and commands[0].stamp is not None):
             answer_s = min(answer_s, ANSWER_S)
-        patience_s = max(wait_s, self._deadline - self._context.clock()) + self.terms.timeout_s
+        patience_s = max(wait_s, self._deadline - self._context.clock()) + self.settings.timeout_s
         return PlannedRequest(self.url, commands, wait_s, wait_s + answer_s, follows, self._round, patience_s)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing | None, taken: list[Outgoing], /) -> bool:
@@ -228,7 +230,7 @@ class BatchSender(Sender):
         """
         if not self._is_once:
             command.document = with_not_after(command.given, now_ns)
-        if previous is None and numbering is not None and self.terms.mode is Mode.CALL and len(self._unsent) > 1:
+        if previous is None and numbering is not None and self.settings.mode is Mode.CALL and len(self._unsent) > 1:
             ends = [end for one in self._unsent if type(end := one.given.get("not_after")) is int]
             self._wait_at_least(min(max(ends, default=0) - now_ns, 2**63) / 1e9)
         super()._prepare(command, previous, numbering, now_ns)
@@ -289,12 +291,12 @@ class BatchSender(Sender):
         self._rewind_after(0.0)
 
     def _begin_wait(self, waited_s: float) -> None:
-        if self.terms.mode is Mode.PIPELINE and self._deadline == inf:
-            self._deadline = self._context.clock() + self.terms.wait_s - waited_s
+        if self.settings.mode is Mode.PIPELINE and self._deadline == inf:
+            self._deadline = self._context.clock() + self.settings.wait_s - waited_s
 
     def _heard_reports(self, request: PlannedRequest, reports: Sequence[Report]) -> None:
         self._failures.clear()
-        if self._busy_since is not None and self.terms.mode is Mode.PIPELINE and request.follows is None:
+        if self._busy_since is not None and self.settings.mode is Mode.PIPELINE and request.follows is None:
             self._deadline = inf
         self._busy_since = None
         # Go in reverse order, since giving up a command also gives up the later ones.
@@ -302,7 +304,7 @@ class BatchSender(Sender):
             self.answered(command, report)
         if any(one.report is not None and (one.stamp or one.report.get("log_index")) for one in request.commands):
             self._is_probing = False
-            if self.terms.mode is Mode.PIPELINE:
+            if self.settings.mode is Mode.PIPELINE:
                 self._deadline = inf
         elif request.wait_s and any(command.is_followed for command in request.commands):
             self._on_stall(request)
@@ -314,13 +316,13 @@ class BatchSender(Sender):
         resending such commands, since it may get the report of a duplicate, which lacks the trades.
         """
         first = request.commands[0]
-        is_first_wait = self.terms.mode is Mode.CALL and request.follows is None and len(self._context.nodes) > 1
+        is_first_wait = self.settings.mode is Mode.CALL and request.follows is None and len(self._context.nodes) > 1
         if self._rewind_at is None and (first.stamp is not None or is_first_wait):
             self.leave(self._cause_of_delay())
         self._drops_pending = self._rewind_at is not None
         not_after = first.document.get("not_after")
         is_lost = self._is_probing and isinstance(not_after, int) and not_after < self._context.log_time_ns()
-        if is_lost and self.terms.mode is Mode.PIPELINE and first.stamp is None and self._awaits_answers():
+        if is_lost and self.settings.mode is Mode.PIPELINE and first.stamp is None and self._awaits_answers():
             self.give_up_all(LostAnswerError("their node has failed"))
 
     def _heard_error(self, request: PlannedRequest, error: BaseException) -> None:
@@ -345,9 +347,9 @@ class BatchSender(Sender):
         self._busy_since = now if self._busy_since is None else self._busy_since
         for command in request.commands:
             self.answered(command, problem)
-        self._deadline = max(self._deadline, now + pause_s + min(ATTEMPT_WAIT_S, self.terms.wait_s))
-        self._renews = self.terms.mode is Mode.PIPELINE
-        if now + pause_s > self._busy_since + self.terms.busy_s:
+        self._deadline = max(self._deadline, now + pause_s + min(ATTEMPT_WAIT_S, self.settings.wait_s))
+        self._renews = self.settings.mode is Mode.PIPELINE
+        if now + pause_s > self._busy_since + self.settings.busy_s:
             self.give_up(request.commands[0], problem)
 
     def _count_failure(self, error: RaftbookError) -> None:
@@ -375,7 +377,7 @@ class BatchSender(Sender):
         is_taken = any(command.pending for command in self._sent) and len(self._failures) < len(self._context.nodes)
         if self._failures and (not is_taken or isinstance(self._failures[-1], LostAnswerError)):
             return failure_of_all(self._failures)
-        return UnreachableError(f"no command was executed in {self.terms.wait_s:g} s; is there a leader?")
+        return UnreachableError(f"no command was executed in {self.settings.wait_s:g} s; is there a leader?")
 
     def was_held(self, outcome: bool | RaftbookError, *, has_majority: bool) -> None:
         """Handles the end of a wait for the client's earlier commands, which were pending at other nodes.

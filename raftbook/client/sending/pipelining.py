@@ -53,7 +53,7 @@ class Pipeline:
     def __init__(
         self, submitting: Submitting, sender: BatchSender, window: int, on_report: Callable[[Report], None], fill: Fill
     ) -> None:
-        check_window(window, sender.terms.batch)
+        check_window(window, sender.settings.batch)
         self._submitting = submitting
         self._sender = sender
         self._window = window
@@ -76,7 +76,7 @@ class Pipeline:
         At most two batches may wait unsent, since the prices in queued orders go stale.
         """
         sender = self._sender
-        return min(self._window - len(self._unanswered), 2 * sender.terms.batch - sender.unsent_count)
+        return min(self._window - len(self._unanswered), 2 * sender.settings.batch - sender.unsent_count)
 
     @property
     def has_failed(self) -> bool:
@@ -92,7 +92,7 @@ class Pipeline:
         position, unanswered = 0, self._unanswered
         try:
             while unanswered or not feeder.done():
-                oldest = islice(unanswered, self._sender.terms.batch)
+                oldest = islice(unanswered, self._sender.settings.batch)
                 if self._is_posting:
                     await self._changed.wait()
                 elif reported := list(takewhile(lambda command: command.report is not None, oldest)):
@@ -130,12 +130,12 @@ class Pipeline:
     async def _add(self, given: CommandLike) -> None:
         """Queues a command once there is room."""
         self.taken += 1
-        (document,) = await retried(partial(self._fill, [as_document(given)]), self._sender.terms.wait_s)
+        (document,) = await retried(partial(self._fill, [as_document(given)]), self._sender.settings.wait_s)
         command, sender = Outgoing(document), self._sender
         while self.room <= 0 or self.has_failed:
             await self._changed.wait()
         self._unanswered.append(command)
-        sender.add(command, sender.terms.wait_s)
+        sender.add(command, sender.settings.wait_s)
         if sender.unsent_count == 1:
             self._wake()
 

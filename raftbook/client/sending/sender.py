@@ -15,6 +15,8 @@ from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
 lazy from raftbook.client.values.documents import Report
 
+DEFAULT_WAIT_S: Final = 6.0
+"""The default wait for a definite answer. It is slightly longer than a command's default time limit."""
 ATTEMPT_WAIT_S: Final = 2.0
 """The time that a node gets to execute a command before the client tries another. Electing a leader takes less."""
 ANSWER_S: Final = 1.5
@@ -385,7 +387,7 @@ class Sender:
         elif command.is_in_doubt and command.document.get("op") != "cancel_after":
             not_after = with_not_after(command.document, now_ns := self._context.log_time_ns()).get("not_after")
             until_ns = not_after if isinstance(not_after, int) else now_ns + _MAX_AHEAD_NS
-            outcomes.forget_strays(now_ns)
+            outcomes.forget_orphans(now_ns)
             outcomes.doubt(command.stamp, until_ns, command.document)
 
 

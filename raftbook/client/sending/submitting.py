@@ -9,12 +9,12 @@ from typing import Final, cast
 from raftbook.client.policy.failures import LostAnswerError, is_cancellation, lost_if_taken, no_slot
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, Mode, PlannedRequest, Terms
-from raftbook.client.sending.order_lines import Lines
+from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, CallSettings, Mode, PlannedRequest
+from raftbook.client.sending.call_connection import CallConnections
+from raftbook.client.sending.orphans import Cancel, cancels_by_sender
 from raftbook.client.sending.outgoing import Outgoing, failure_of, runs_of, with_not_after
 from raftbook.client.sending.pending import PendingCommands
 from raftbook.client.sending.sender import ANSWER_S, RETRY_S, Context
-from raftbook.client.sending.strays import Cancel, cancels_by_sender
 from raftbook.client.transport.health import watching
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.search import check_address
@@ -28,7 +28,7 @@ lazy from raftbook.client.values.documents import Report
 CANCEL_SLOT_WAIT_S: Final = 1.0
 """The longest time that a cancel waits for one of the slots that all calls share. It then uses a reserved slot."""
 _CANCELS: Final = ("cancel", "cancel_all", "cancel_after")
-STRAYS_PER_REQUEST: Final = 1_000
+ORPHANS_PER_REQUEST: Final = 1_000
 FIRST_COPIES_S: Final = 1.0
 """The time limit for fetching the reports of earlier copies. After it, the caller gets the last copy's report."""
 
@@ -38,21 +38,21 @@ def context_of(http: HttpExchange, nodes: Nodes) -> Context:
 
 
 class Submitting:
-    """Does the I/O of calls and pipelines. A call with one command takes a line if it can, and all else takes HTTP."""
+    """Does the I/O of calls and pipelines. A call with one command uses a WebSocket if it can, all else HTTP."""
 
     def __init__(
-        self, http: HttpExchange, nodes: Nodes, pending: PendingCommands, lines: PerLoop[Lines] | None = None
+        self, http: HttpExchange, nodes: Nodes, pending: PendingCommands, calls: PerLoop[CallConnections] | None = None
     ) -> None:
-        self._http, self._nodes, self._pending, self._lines = http, nodes, pending, lines
+        self._http, self._nodes, self._pending, self._calls = http, nodes, pending, calls
 
-    def open_sender(self, terms: Terms, name: int | None = None) -> BatchSender:
+    def open_sender(self, settings: CallSettings, name: int | None = None) -> BatchSender:
         """Returns the BatchSender of one call, for `close_sender`. It stamps under `name`, unless another call does so.
 
         Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
         higher stamp number could then keep them from ever running.
         """
-        numbering = None if terms.mode is Mode.ONCE else self._pending.take_numbering(name)
-        return BatchSender(context_of(self._http, self._nodes), numbering, terms)
+        numbering = None if settings.mode is Mode.ONCE else self._pending.take_numbering(name)
+        return BatchSender(context_of(self._http, self._nodes), numbering, settings)
 
     def close_sender(self, sender: BatchSender) -> None:
         for command in () if sender.is_idle else sender.open_commands:  # The call was canceled.
@@ -61,20 +61,20 @@ class Submitting:
             self._pending.give_back(sender.numbering)
 
     async def call(
-        self, documents: Sequence[Mapping[str, object]], terms: Terms, name: int | None = None
+        self, documents: Sequence[Mapping[str, object]], settings: CallSettings, name: int | None = None
     ) -> list[Report]:
         """Runs one call from its place in the queue to its reports. See `submit_many` and `submit_once`."""
         commands = [Outgoing(document) for document in documents]
         for command in commands:
-            if "valid_for_s" in command.given and terms.mode is Mode.CALL:  # It counts from the call.
+            if "valid_for_s" in command.given and settings.mode is Mode.CALL:  # It counts from the call.
                 command.given = with_not_after(command.given, self._http.clock.now_ns())
-        slots, limit_s = self._pending.slots.get(), max(terms.wait_s, terms.busy_s, terms.timeout_s)
+        slots, limit_s = self._pending.slots.get(), max(settings.wait_s, settings.busy_s, settings.timeout_s)
         only_cancels = all(document.get("op") in _CANCELS for document in documents)
         if not await slots.take(CANCEL_SLOT_WAIT_S if only_cancels else limit_s):
             slots = self._pending.slots_of_cancels.get()
             if not (only_cancels and await slots.take(limit_s)):
                 raise no_slot(limit_s)
-        sender = self.open_sender(terms, name)
+        sender = self.open_sender(settings, name)
         try:
             sender.extend(commands)
             while not sender.is_idle:
@@ -94,35 +94,35 @@ class Submitting:
             raise failure_of(commands, sender.failure)
         return cast("list[Report]", [command.report for command in commands])
 
-    async def cancel_strays(
-        self, documents: Sequence[Mapping[str, object]], reports: Sequence[Report], terms: Terms
+    async def cancel_orphans(
+        self, documents: Sequence[Mapping[str, object]], reports: Sequence[Report], settings: CallSettings
     ) -> None:
-        """Cancels by id the strays that each `cancel_all` among these executed commands may have missed."""
+        """Cancels by id the orphans that each `cancel_all` among these executed commands may have missed."""
         outcomes = self._http.outcomes
         for document, report in zip(documents, reports, strict=True):
             if document.get("op") == "cancel_all" and report["status"] == "accepted":
-                strays = [one for one in outcomes.strays.copy() if outcomes.may_run_after(one, [report])]
-                groups = cancels_by_sender(document, strays).items()
-                work = (self._cancel_strays_of(name, cancels, terms) for name, cancels in groups)
+                orphans = [one for one in outcomes.orphans.copy() if outcomes.may_run_after(one, [report])]
+                groups = cancels_by_sender(document, orphans).items()
+                work = (self._cancel_orphans_of(name, cancels, settings) for name, cancels in groups)
                 if not all(await asyncio.gather(*work)):
                     raise OutcomeUnknownError(
                         "the open orders were canceled, but orders of this client's canceled calls may still enter the "
                         "book until their time limit; call cancel_all again",
                         client_order_ids=named_order_ids(cancel for _, cancels in groups for _, cancel in cancels),
                     )
-        outcomes.forget_strays(self._http.clock.now_ns())
+        outcomes.forget_orphans(self._http.clock.now_ns())
 
-    async def _cancel_strays_of(self, name: int | None, cancels: list[Cancel], terms: Terms) -> bool:
-        """Repeats the cancels until no stray can run after its own. Returns False if that takes longer than `wait_s`.
+    async def _cancel_orphans_of(self, name: int | None, cancels: list[Cancel], settings: CallSettings) -> bool:
+        """Repeats the cancels until no orphan can run after its own. Returns False if that takes longer than `wait_s`.
 
-        One round is enough if the cancels get the strays' sender, since no lower number runs after them.
+        One round is enough if the cancels get the orphans' sender, since no lower number runs after them.
         """
         clock, may_run_after = asyncio.get_running_loop().time, self._http.outcomes.may_run_after
-        deadline = clock() + terms.wait_s
+        deadline = clock() + settings.wait_s
         while True:
-            batch, cancels = cancels[:STRAYS_PER_REQUEST], cancels[STRAYS_PER_REQUEST:]
+            batch, cancels = cancels[:ORPHANS_PER_REQUEST], cancels[ORPHANS_PER_REQUEST:]
             with suppress(RaftbookError):
-                reports = await self.call([cancel for _, cancel in batch], terms._replace(batch=len(batch)), name)
+                reports = await self.call([cancel for _, cancel in batch], settings._replace(batch=len(batch)), name)
                 if all(one.get("reason") != "submission_expired" for one in reports):
                     batch = [one for one in batch if may_run_after(one[0], reports)]
             if not (cancels := cancels + batch) or clock() > deadline:
@@ -155,12 +155,14 @@ class Submitting:
         http, nodes, url, is_post = self._http, self._nodes, request.url, request.follows is None
         try:
             await check_address(http, nodes, url, request.timeout_s)
-            lines = self._lines if is_post and sender.terms.mode is Mode.CALL and len(request.commands) == 1 else None
-            if lines is not None and (report := await lines.get()[url].submit(request, nodes)):
+            calls = (
+                self._calls if is_post and sender.settings.mode is Mode.CALL and len(request.commands) == 1 else None
+            )
+            if calls is not None and (report := await calls.get()[url].submit(request, nodes)):
                 reports = [report]
             else:
                 async with watching(http, nodes, url, interrupts=request.may_be_dropped):
-                    reports = await self._over_http(request, sender.terms.busy_s)
+                    reports = await self._over_http(request, sender.settings.busy_s)
         except Exception as error:  # noqa: BLE001 (the sender decides)
             sender.heard(request, error)
             if isinstance(error, ProblemError) and error.status == 429 and (slots := self._pending.slots.get()).running:
@@ -169,7 +171,7 @@ class Submitting:
                 await asyncio.sleep(ROUND_PAUSE_S)
         else:
             sender.heard(request, reports)
-            if is_post and sender.terms.mode is not Mode.CALL and request.commands[0].stamp is None:
+            if is_post and sender.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
                 self._pending.note(url, request.commands)
         return True
 

@@ -7,7 +7,8 @@ from itertools import islice
 from typing import Final
 
 from raftbook.client import RaftbookClient
-from raftbook.client.sending.session import DEFAULT_WAIT_S, MAX_OUTSTANDING
+from raftbook.client.sending.sender import DEFAULT_WAIT_S
+from raftbook.client.sending.session import MAX_OUTSTANDING
 from raftbook.client.values.arguments import as_document
 from raftbook.extras.bench.kit.load import PREFIX
 from raftbook.extras.bench.kit.measurement import SEED, Bench, Measurement

@@ -17,7 +17,7 @@ from raftbook.extras.shards.shard_map import OrderName, Routed, join
 from raftbook.extras.shards.shards import Shards, problem_from
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, TapeChannel
 from raftbook.serving.forwarding.channel import ForwardingChannel
-from raftbook.serving.forwarding.upstream import Outcome
+from raftbook.serving.forwarding.upstream import ReportsOrError
 from raftbook.serving.server.formats.problems import malformed, stamp_refused, unexpected
 from raftbook.serving.service.caller import Caller, Rules
 from raftbook.serving.service.exchange_service import (
@@ -71,7 +71,7 @@ class ShardChannel(ForwardingChannel):
         if answer.cancelled():
             return  # The client is gone.
         results = answer.result() if len(routed.shards) > 1 else [answer.exception() or answer.result()]
-        outcomes: dict[str, Outcome] = {}
+        outcomes: dict[str, ReportsOrError] = {}
         for shard, result in zip(routed.shards, results, strict=True):
             if isinstance(result, RaftbookError):
                 problem = self._shards.upstreams[shard].failed(result, "session")

@@ -25,7 +25,7 @@ from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemErr
 from raftbook.formats.json import DEFAULT_ACCOUNT, OPERATIONS, Json, value_of_field
 from raftbook.formats.json.fields import expected_of
 from raftbook.formats.json.views import refused_report
-from raftbook.serving.forwarding.upstream import Outcome
+from raftbook.serving.forwarding.upstream import ReportsOrError
 from raftbook.vocabulary.commands import TABLE, Route
 from raftbook.vocabulary.types import CLIENT_ORDER_ID_PATTERN, IDENTIFIER_PATTERN, MAX_INTEGER, SYMBOL_PATTERN
 
@@ -223,7 +223,7 @@ def split(elements: Sequence[Element]) -> dict[str, list[dict[str, object]]]:
     return documents
 
 
-def join(elements: Sequence[Element], outcomes: Mapping[str, Outcome]) -> list[Json]:
+def join(elements: Sequence[Element], outcomes: Mapping[str, ReportsOrError]) -> list[Json]:
     """Merges the shards' `outcomes` into one report per command, in the order of `elements`.
 
     If a shard refused the whole batch, each of its commands gets a rejection. Raises:
@@ -271,7 +271,7 @@ def qualified(shard: str, report: ShardReport) -> Json:
     return told
 
 
-def _reports(shard: str, outcome: Outcome, count: int) -> list[Json | None]:
+def _reports(shard: str, outcome: ReportsOrError, count: int) -> list[Json | None]:
     """Returns the `count` reports of one shard, with None for each command whose result is unknown."""
     if isinstance(outcome, OutcomeUnknownError):
         known = outcome.reports or [None] * count

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Final
 
 from raftbook.client.policy.failures import LostAnswerError
-from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, PlannedRequest, Terms
+from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, CallSettings, PlannedRequest
 from raftbook.client.sending.outgoing import Outgoing, with_not_after
 from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
 from raftbook.errors import RaftbookError, UnreachableError
@@ -20,10 +20,10 @@ class BatchShell:
     """Runs the client library's BatchSender in virtual time. Calls `on_idle` whenever no command is outstanding."""
 
     def __init__(
-        self, link: ClientLink, numbering: Numbering | None, terms: Terms, on_idle: Callable[[], None]
+        self, link: ClientLink, numbering: Numbering | None, settings: CallSettings, on_idle: Callable[[], None]
     ) -> None:
         self._link = link
-        self._sender = BatchSender(link.context, numbering, terms)
+        self._sender = BatchSender(link.context, numbering, settings)
         self._on_idle = on_idle
         self._is_posting = self._is_following = self._is_canceled = False
 

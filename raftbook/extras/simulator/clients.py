@@ -11,7 +11,7 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.batch_sender import Mode, Terms
+from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.sender import Numbering
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.extras.simulator.adjustment_workload import AdjustmentFlow
@@ -182,7 +182,7 @@ class SimulatedClient:
             return SessionShell(self.link, self._numbering, WAIT_S, on_idle)
         batch = 1 + size // 3 if mode is Mode.PIPELINE else size
         numbering, wait_s = (None, self._random.choice((0.0, 1.0))) if mode is Mode.ONCE else (self._numbering, WAIT_S)
-        return BatchShell(self.link, numbering, Terms(mode, batch, wait_s, TIMEOUT_S, TIMEOUT_S), on_idle)
+        return BatchShell(self.link, numbering, CallSettings(mode, batch, wait_s, TIMEOUT_S, TIMEOUT_S), on_idle)
 
     def _next_command(self, commands: Iterator[Command]) -> Command:
         if self._wants(Feature.MISTAKES):

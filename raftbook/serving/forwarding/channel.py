@@ -123,15 +123,12 @@ class ForwardingChannel(CommandChannel):
         """Returns the session with `upstream`. Opens a new one if there is none, or if it has ended."""
         session = self._sessions.get(upstream.name)
         if session is None or session.has_ended:
-            opening = self._new_session(upstream, self._limits.max_outstanding_per_connection)
+            opening = upstream.client.session(max_outstanding=self._limits.max_outstanding_per_connection)
             try:
                 session = self._sessions[upstream.name] = await self._open.enter_async_context(opening)
             except RaftbookError as error:
                 raise upstream.failed(error, "session") from error
         return session
-
-    def _new_session(self, upstream: Upstream, max_outstanding: int) -> Session:
-        return upstream.client.session(max_outstanding=max_outstanding)
 
     def _answer_soon(self, request: CommandRequest) -> None:
         """Queues the answer, to be sent with the others at the end of this loop iteration."""

@@ -6,7 +6,8 @@ import pytest
 
 from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.sending.batch_sender import PlannedRequest
-from raftbook.client.sending.order_lines import Line, Lines, request_of
+from raftbook.client.sending.call_connection import CallConnections
+from raftbook.client.sending.order_connection import OrderConnection
 from raftbook.client.sending.session import Session
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.leader import LeaderPreference
@@ -139,7 +140,7 @@ async def test_calls_queued_behind_max_outstanding_keep_their_order_and_timeouts
         (True, REPLACE, {N2}, None, 1.3),
         (True, REPLACE, {N1, N2}, "alice", None),
         (True, REPLACE, {N2}, "alice", 5),
-        (False, new("a"), {N1, N2}, None, 3.5),
+        (False, new("a"), {N1, N2}, None, 3.8),
         (False, new("a"), set(), None, None),
         (False, new("a"), {N1}, None, None),
         (False, REPLACE, {N1, N2}, None, 5),
@@ -246,7 +247,7 @@ async def test_closing_the_client_ends_a_session_that_waits_for_a_crowd(is_close
             await venue.http.aclose()
         await moment()
         assert session.has_ended
-        assert session._task.done()
+        assert session._driver.task.done()
 
 
 async def test_a_session_that_must_cancel_its_orders_waits_for_no_crowd():
@@ -275,7 +276,7 @@ async def test_an_ended_session_leaves_sent_commands_in_doubt_and_refuses_new_co
     answer, venue.refusal = session.send(new("a")), refusal
     await venue.sockets[0].say(StreamEndedError("gone"))
     if end == "loop":
-        session._task.cancel()
+        session._driver.task.cancel()
     await venue.http.aclose()
     with pytest.raises(OutcomeUnknownError, match=text):
         await answer
@@ -491,44 +492,48 @@ class TestWaitingForPendingCommands:
 
 class TestWebSocketOrderEntry:
     async def test_binary_and_json_requests_both_carry_the_timeout_and_the_stamp(self):
-        line, raw = Line(socket := Socket(), print), order_bytes(new("a"))
-        await line.write([request_of(1, 1.2341, raw, STAMP), request_of(2, 1.2341, {}, STAMP)])
+        connection, raw = OrderConnection(socket := Socket(), Venue().http, print, print), order_bytes(new("a"))
+        connection.add(1, "a", 1.2341, raw, STAMP)
+        connection.add(2, "b", 1.2341, {}, STAMP)
+        await connection.write()
         assert socket.sent == [
             encode_request(1, 1234, raw, STAMP),
             {"request_id": 2, "wait_s": 1.234, "stamp": "1.2.1.9"},
         ]
 
-    async def test_stray_websocket_messages_do_not_complete_a_waiting_command(self):
-        strays = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
-        socket, answers = Connection(*strays, {"request_id": [1]}, {**problem(401), "type": "error"}), {}
-        (line := Line(socket, answers.__setitem__)).waiting[1] = "a"
+    async def test_unrelated_websocket_messages_do_not_complete_a_waiting_command(self):
+        others = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
+        socket, answers = Connection(*others, {"request_id": [1]}, {**problem(401), "type": "error"}), {}
+        (connection := OrderConnection(socket, Venue().http, answers.__setitem__, print)).add(1, "a", 1, {}, None)
         with pytest.raises(ProblemError, match="says no"):
-            await line.read()
+            await connection.run()
         assert not answers
-        line.end("over")
-        assert (type(answers["a"]), line.left.result(), line.waiting) == (LostAnswerError, "over", {})
+        connection.end("over")
+        assert (type(answers["a"]), connection.left.result(), connection.waiting) == (LostAnswerError, "over", {})
 
     async def test_a_failed_write_ends_the_connection_and_leaves_its_commands_in_doubt(self):
         async def fail(_):
             raise StreamEndedError("gone")
 
         (socket := Socket()).send = fail
-        (line := Line(socket, print)).waiting |= {1: "a", 2: "b"}
-        await line.write([{}, {}])
-        assert (line.left.result(), [*line.waiting]) == ("gone", [1, 2])
+        connection = OrderConnection(socket, Venue().http, print, print)
+        for number in (1, 2):
+            connection.add(number, "a", 1, {}, None)
+        await connection.write()
+        assert (connection.left.result(), [*connection.waiting]) == ("gone", [1, 2])
 
     @pytest.fixture
     async def submit(self, monkeypatch):
         """Submits a lone order to an instance, which gives this answer. None means that HTTP is to take it."""
         socket, venue = Socket(), ScriptedNodes(urls=[N1], has_stamps=True)
-        lines, venue.nodes.is_instance = Lines(venue.http), True
+        calls, venue.nodes.is_instance = CallConnections(venue.http), True
         monkeypatch.setattr(
-            "raftbook.client.sending.order_lines.open_connection", lambda *_, **__: asyncio.sleep(0, socket)
+            "raftbook.client.sending.call_connection.open_connection", lambda *_, **__: asyncio.sleep(0, socket)
         )
 
         async def submit(answer, stamp=STAMP, wait_s=0.5):
             request = PlannedRequest(N1, [outgoing(new("a"), stamp=stamp)], wait_s, 2, None, 0, 3)
-            call = asyncio.create_task(lines[N1].submit(request, venue.nodes))
+            call = asyncio.create_task(calls[N1].submit(request, venue.nodes))
             await moment()
             if socket.sent:
                 assert socket.sent[0].items() >= {**new("a"), "stamp": "1.2.1.9", "wait_s": wait_s}.items()
@@ -537,7 +542,7 @@ class TestWebSocketOrderEntry:
 
         assert await submit(accepted()) is None
         yield submit
-        await lines.close()
+        await calls.close()
 
     async def test_only_stamped_orders_that_wait_for_a_report_go_to_an_instance_by_websocket(self, submit):
         assert await submit(accepted()) == accepted()

@@ -6,7 +6,7 @@ from functools import partial
 import httpx2
 import pytest
 
-from raftbook.client.sending.batch_sender import Mode, Terms
+from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import MAX_CALLS, PendingCommands
 from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, Pipeline, check_window
@@ -204,7 +204,10 @@ class TestConcurrentCallLimit:
 
 async def piped(venue, commands, *, window=10, batch=1):
     noted = []
-    sender, fill = venue.submitting.open_sender(Terms(Mode.PIPELINE, batch, 6, 6, 5)), partial(OwnAccount().fill, None)
+    sender, fill = (
+        venue.submitting.open_sender(CallSettings(Mode.PIPELINE, batch, 6, 6, 5)),
+        partial(OwnAccount().fill, None),
+    )
     lists = [one async for one in Pipeline(venue.submitting, sender, window, noted.append, fill).run(commands)]
     assert [answer for one in lists for answer in one] == [*enumerate(noted)]
     assert max(map(len, lists)) <= batch

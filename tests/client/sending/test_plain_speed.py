@@ -122,7 +122,7 @@ def test_a_blocking_session_enforces_max_outstanding_and_validates_commands_duri
             with pytest.raises(BusyError):
                 session.send(new("t3"))
             monkeypatch.undo()
-            client._runner.call(session._original._has_work.set)
+            client._runner.call(session._original._driver._has_work.set)
         assert [one.result()["order"]["client_order_id"] for one in sent] == ["s0", "s1", "s2", "t0", "t1", "t2"]
         with pytest.raises(UnreachableError, match="session is closed"):
             session.send(new("late"))

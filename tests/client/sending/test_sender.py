@@ -7,7 +7,7 @@ import pytest
 
 from raftbook.client.policy.failures import HeldUpError, LostAnswerError
 from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.batch_sender import HELD_UP_S, MAX_RENEWALS, BatchSender, Mode, Terms
+from raftbook.client.sending.batch_sender import HELD_UP_S, MAX_RENEWALS, BatchSender, CallSettings, Mode
 from raftbook.client.sending.outgoing import Outgoing, failure_of
 from raftbook.client.sending.sender import MARGIN_NS, UNSTAMPED_S, Context, Numbering, Sender
 from raftbook.client.values.arguments import Forwarded
@@ -46,7 +46,7 @@ class World:
         return sender
 
     def call(self, *documents, mode=Mode.CALL, batch=100):
-        self.sender = BatchSender(self.context, self.numbering, Terms(mode, batch, 6, 10, 10))
+        self.sender = BatchSender(self.context, self.numbering, CallSettings(mode, batch, 6, 10, 10))
         self.sender.extend(commands := [*map(Outgoing, documents)])
         return commands
 

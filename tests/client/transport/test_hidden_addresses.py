@@ -28,7 +28,7 @@ async def behind_proxy(venue, stack):  # noqa: F811 (fixtures)
 
 
 async def lose_connection(session, name):
-    session._line.connection.abort()
+    session._driver.connection.stream.abort()
     assert (await session.submit(new(name)))["status"] == "accepted"
 
 

@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 
-from raftbook.client.sending.batch_sender import Mode, Terms
+from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.sender import Numbering
 from raftbook.extras.simulator.client_link import ClientLink
 from raftbook.extras.simulator.client_shells import BatchShell
@@ -29,7 +29,7 @@ def commands(cluster):
     for loses_reports in (False, True):
         link.loses_next_reports = loses_reports
         commands = [Traced(name, CancelAll("alice")) for name in ("first", "second")]
-        BatchShell(link, numbering, Terms(Mode.CALL, 2, 6.0, 1.0, 1.0), lambda: None).add(commands)
+        BatchShell(link, numbering, CallSettings(Mode.CALL, 2, 6.0, 1.0, 1.0), lambda: None).add(commands)
         cluster.run_for(0.5)
     return commands
 

@@ -8,7 +8,7 @@ from typing import Any, Final, Literal
 import httpx2
 
 from raftbook.client import RaftbookClient, Session
-from raftbook.client.sending.session import DEFAULT_WAIT_S
+from raftbook.client.sending.sender import DEFAULT_WAIT_S
 from raftbook.errors import ProblemError
 from raftbook.extras.fix.codec import kinds, orders, tags
 from raftbook.extras.fix.codec.codec import Message, Outgoing, outgoing

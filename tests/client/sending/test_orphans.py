@@ -17,7 +17,7 @@ class SlowNetwork:
     def __init__(self, client) -> None:
         self._client, self._fetch, self._held = client, client._connection.http._fetch, []
         self.is_holding, self.arrives_after, self.sent = False, None, []
-        client._connection.http._fetch, client._connection.submitting._lines = self._send, None
+        client._connection.http._fetch, client._connection.submitting._calls = self._send, None
 
     async def _send(self, url, request):
         if request.method == "POST" and self.is_holding:
@@ -70,7 +70,7 @@ async def test_no_order_of_concurrent_canceled_calls_outlives_cancel_all(client,
     ("scope", "left"),
     [({}, ["bobs"]), ({"symbol": "ACME"}, ["bobs", "other"]), ({"side": "sell"}, ["bid", "bobs", "other"])],
 )
-async def test_strays_of_other_accounts_symbols_and_sides_stay(client, network, scope, left):
+async def test_orphans_of_other_accounts_symbols_and_sides_stay(client, network, scope, left):
     await client.add_instrument({**ACME, "symbol": "OTHER"})
     orders = new("bid"), new("ask", side="SELL", price="999"), new("other", symbol="OTHER"), new("bobs", account="bob")
     await network.cancel_calls(orders, [new("last", side="sell", price="999")])
@@ -86,14 +86,14 @@ async def test_an_order_after_the_cancel_all_of_a_batch_stays(client, network):
     assert await open_ids(client) == ["newer"]
 
 
-async def test_cancel_all_sends_nothing_more_for_strays_that_it_has_fenced(client, network):
+async def test_cancel_all_sends_nothing_more_for_orphans_that_it_has_fenced(client, network):
     await network.cancel_calls([new("a")])
     await client.cancel_all("alice")
     await client.cancel_all("alice")
     assert network.sent == ["cancel_all"] * 2
 
 
-async def test_without_stamps_cancel_all_waits_for_the_time_limit_of_a_stray(client, nodes, network):
+async def test_without_stamps_cancel_all_waits_for_the_time_limit_of_an_orphan(client, nodes, network):
     nodes.views[0].takes_stamps = False
     await network.cancel_calls([new("a")])
     cancel = asyncio.create_task(client.cancel_all("alice"))
@@ -105,7 +105,7 @@ async def test_without_stamps_cancel_all_waits_for_the_time_limit_of_a_stray(cli
     assert (await cancel)["status"] == "accepted"
 
 
-async def test_cancel_all_raises_if_a_stray_may_still_enter(client, nodes, network):
+async def test_cancel_all_raises_if_an_orphan_may_still_enter(client, nodes, network):
     nodes.views[0].takes_stamps = False
     await network.cancel_calls([new("a", valid_for_s=3600)])
     with pytest.raises(OutcomeUnknownError, match="may still enter the book") as caught:
@@ -114,7 +114,7 @@ async def test_cancel_all_raises_if_a_stray_may_still_enter(client, nodes, netwo
 
 
 @pytest.mark.parametrize("price", ["-5", -0.5, 0, "1,500"])
-async def test_strays_whose_price_only_a_node_can_read_are_canceled_too(client, network, price):
+async def test_orphans_whose_price_only_a_node_can_read_are_canceled_too(client, network, price):
     await client.submit_many(CONTRACTS)
     pair = {"op": "new_list", "list_type": "oto", "symbol": "POWER", "account": "alice"}
     pair["orders"] = [{"side": "buy", "price": price, "qty": 1}, {"side": "sell", "price": 2000}]
@@ -122,10 +122,10 @@ async def test_strays_whose_price_only_a_node_can_read_are_canceled_too(client, 
     network.arrives_after = "cancel_all"
     await client.cancel_all("alice")
     assert await open_ids(client) == []
-    assert len(await client.orders(account="alice", status="canceled")) >= 3, "the strays did enter"
+    assert len(await client.orders(account="alice", status="canceled")) >= 3, "the orphans did enter"
 
 
-async def test_a_cancel_all_with_a_time_limit_covers_strays(client, network):
+async def test_a_cancel_all_with_a_time_limit_covers_orphans(client, network):
     await network.cancel_calls([new("a")], [new("b")])
     network.arrives_after = "cancel_all"
     await client.submit({"op": "cancel_all", "account": "alice", "valid_for_s": 2})

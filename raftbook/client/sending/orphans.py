@@ -1,34 +1,34 @@
-"""Finds the *strays* of a `cancel_all`: orders of canceled calls, which may reach the log after it. Pure."""
+"""Finds the *orphans* of a `cancel_all`: orders of canceled calls, which may reach the log after it. Pure."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 
-from raftbook.client.policy.outcomes import Stray
+from raftbook.client.policy.outcomes import Orphan
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import command_from_fields
 from raftbook.formats.json.admission import KeptConditions
 from raftbook.formats.json.decimals import Decimals
 from raftbook.vocabulary.commands import CancelAll, Command, NewList, NewOrder
 
-Cancel = tuple[Stray, Mapping[str, object]]
-"""A stray, and the command that cancels it, or one order of its list."""
+Cancel = tuple[Orphan, Mapping[str, object]]
+"""An orphan, and the command that cancels it, or one order of its list."""
 
 
-def cancels_by_sender(cancel_all: Mapping[str, object], strays: Iterable[Stray]) -> dict[int | None, list[Cancel]]:
-    """Returns a cancel for each order of the strays that `cancel_all` means."""
+def cancels_by_sender(cancel_all: Mapping[str, object], orphans: Iterable[Orphan]) -> dict[int | None, list[Cancel]]:
+    """Returns a cancel for each order of the orphans that `cancel_all` means."""
     scope, found = _command(cancel_all), dict[int | None, list[Cancel]]()
     if isinstance(scope, CancelAll):
-        for stray in strays:
-            for order in _orders(stray):
+        for orphan in orphans:
+            for order in _orders(orphan):
                 is_meant = scope.symbol in (None, order.symbol) and scope.side in (None, order.side)
                 if is_meant and order.account == scope.account:
                     names = {"account": order.account, "client_order_id": order.client_order_id, "symbol": order.symbol}
-                    found.setdefault(stray.sender, []).append((stray, {"op": "cancel", **names}))
+                    found.setdefault(orphan.sender, []).append((orphan, {"op": "cancel", **names}))
     return found
 
 
-def _orders(stray: Stray) -> Iterator[NewOrder]:
-    if isinstance(command := _command(stray.document), NewList):
+def _orders(orphan: Orphan) -> Iterator[NewOrder]:
+    if isinstance(command := _command(orphan.document), NewList):
         yield from command.orders
     elif isinstance(command, NewOrder):
         yield command

@@ -8,7 +8,7 @@ import weakref
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.sending.order_lines import IDLE_S
+from raftbook.client.sending.call_connection import IDLE_S
 from raftbook.client.transport import binary
 from raftbook.client.transport.http import MAX_REQUESTS
 from raftbook.client.transport.stream_connection import open_connection
@@ -39,7 +39,7 @@ def ways(nodes, monkeypatch):
 
 @pytest.fixture
 async def trader(client, ways):
-    """A client whose line is open, with the orders `first` and `second`."""
+    """A client whose WebSocket is open, with the orders `first` and `second`."""
     await client.submit(new("first"))
     await client.submit(new("second"))
     assert ways == ["json", "binary"]
@@ -62,23 +62,23 @@ def posts(trader, monkeypatch):
 
 @pytest.fixture
 async def writes(trader, monkeypatch):
-    """What the trader has written to the socket of its line."""
-    writes, transport = [], trader._connection.lines.get()[trader.url]._line.connection._websocket.transport
+    """What the trader has written to the socket of its WebSocket."""
+    writes, transport = [], trader._connection.calls.get()[trader.url]._connection.stream._websocket.transport
     write = transport.write
     monkeypatch.setattr(transport, "write", lambda data: (writes.append(data), write(data)))
     return writes
 
 
 @pytest.mark.parametrize("has_stamps", [True, False])
-async def test_each_command_with_a_stamp_or_a_safe_repeat_takes_the_line(trader, writes, monkeypatch, has_stamps):
+async def test_each_command_with_a_stamp_or_a_safe_repeat_uses_the_websocket(trader, writes, monkeypatch, has_stamps):
     monkeypatch.setattr(trader._connection.http, "takes_stamps", lambda _: has_stamps)
-    on_line = set()
+    on_websocket = set()
     for row in TABLE:
         writes.clear()
         await trader.submit({"op": row.op, "unknown": 1})
-        on_line |= {row.op} if writes else set()
+        on_websocket |= {row.op} if writes else set()
         await trader.submit(new(row.op))  # A node closes a connection that sends only malformed frames.
-    assert on_line == {row.op for row in TABLE if has_stamps or row.may_repeat} - {"correct_trade"} | {"replace"}
+    assert on_websocket == {row.op for row in TABLE if has_stamps or row.may_repeat} - {"correct_trade"} | {"replace"}
 
 
 async def test_the_calls_of_one_turn_leave_in_one_write_and_set_no_timer_of_their_own(
@@ -119,7 +119,7 @@ async def test_a_command_that_no_message_can_hold_gets_its_refusal_over_http(tra
     assert len(await trader.orders()) == 2
 
 
-async def test_accepted_commands_get_their_warnings_on_the_line(trader, posts):
+async def test_accepted_commands_get_their_warnings_on_the_websocket(trader, posts):
     hint = "the exchange has not seen the account alcie; did you mean alice?"
     assert "can have only 9.22 ETH" in (await trader.add_asset("ETH", 18))["warning"]
     assert (await trader.cancel_all("alcie"))["warning"] == hint
@@ -130,7 +130,7 @@ async def test_accepted_commands_get_their_warnings_on_the_line(trader, posts):
     assert posts == []
 
 
-@pytest.mark.parametrize("way", ["line", "HTTP", "session"])
+@pytest.mark.parametrize("way", ["WebSocket", "HTTP", "session"])
 async def test_a_dropped_report_is_freed_without_the_garbage_collector(trader, monkeypatch, way):
     class Mark:
         pass
@@ -141,7 +141,7 @@ async def test_a_dropped_report_is_freed_without_the_garbage_collector(trader, m
             if way == "HTTP":
                 report, _ = await trader.submit_many(numbered(2))
             else:
-                report = await (trader if way == "line" else session).submit(new("a"))
+                report = await (trader if way == "WebSocket" else session).submit(new("a"))
             mark = weakref.ref(report.setdefault("mark", Mark()))
             del report
             await asyncio.sleep(0)
@@ -150,7 +150,7 @@ async def test_a_dropped_report_is_freed_without_the_garbage_collector(trader, m
             gc.enable()
 
 
-async def test_a_client_that_revokes_its_own_key_on_the_line_gets_the_report():
+async def test_a_client_that_revokes_its_own_key_on_the_websocket_gets_the_report():
     venue = await venue_of(config_with_keys())
     async with serve(venue.app, free_listener()) as url, RaftbookClient(url, api_key=format_key(ADMIN)) as client:
         for order in numbered(2):
@@ -160,7 +160,7 @@ async def test_a_client_that_revokes_its_own_key_on_the_line_gets_the_report():
 
 async def test_the_calls_at_a_hanging_node_share_one_watch(trader, nodes):
     await trader.cluster()
-    trader._connection.lines.get()[nodes.first]._line.connection._websocket.transport.pause_reading()
+    trader._connection.calls.get()[nodes.first]._connection.stream._websocket.transport.pause_reading()
     calls = asyncio.gather(*map(trader.submit, numbered(20)))
     await asyncio.sleep(1.5)
     assert [task.get_name() for task in asyncio.all_tasks()].count("watch the node") == 1
@@ -173,7 +173,7 @@ async def test_a_burst_of_orders_waits_for_a_websocket_that_opens_slowly(client,
         await asyncio.sleep(1)
         return await open_connection(*arguments, **options)
 
-    monkeypatch.setattr("raftbook.client.sending.order_lines.open_connection", slowly)
+    monkeypatch.setattr("raftbook.client.sending.call_connection.open_connection", slowly)
     await asyncio.gather(*map(client.submit, numbered(50)))
     assert ways.count("json") == 1 + MAX_REQUESTS
 
@@ -303,13 +303,13 @@ async def test_when_a_node_dies_an_order_in_flight_executes_once_and_a_replace_i
 
 
 async def test_the_client_fails_over_from_a_silent_node(trader, nodes):
-    trader._connection.lines.get()[nodes.first]._line.connection._websocket.transport.pause_reading()
+    trader._connection.calls.get()[nodes.first]._connection.stream._websocket.transport.pause_reading()
     assert "duplicate" not in await trader.submit(new("a1"))
     assert trader.url == nodes.second
 
 
 async def test_a_silent_websocket_is_abandoned_even_if_every_call_times_out_early(trader, nodes):
-    trader._connection.lines.get()[nodes.first]._line.connection._websocket.transport.pause_reading()
+    trader._connection.calls.get()[nodes.first]._connection.stream._websocket.transport.pause_reading()
     answered = 0
     for order in numbered(8):
         with contextlib.suppress(TimeoutError):
