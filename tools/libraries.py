@@ -109,7 +109,7 @@ def frames() -> Iterator[Pair]:
 
     payload, client = b"x" * 200, asyncio.run(new_client())
     for name, ours, side in (
-        ("the server", partial(read_plain_frames, at=0), Side.SERVER),
+        ("the server", partial(read_plain_frames, at=0, max_count=sys.maxsize), Side.SERVER),
         ("the client", client._read_frames, Side.CLIENT),
     ):
         reads = [serialize(payload, side is Side.SERVER) * 20] * (CALLS // 20)

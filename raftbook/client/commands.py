@@ -19,6 +19,7 @@ from raftbook.client.values.arguments import (
     DeadlineLike,
     NumberLike,
     account_field,
+    as_document,
     given,
     is_lazy,
     named,
@@ -91,7 +92,9 @@ class Commands(Connected):
 
         Commands that follow each other within 10 seconds share a WebSocket.
         """
-        (report,) = await self.submit_many([command], wait_s=wait_s)
+        connection = self._connection
+        documents = await connection.filled([as_document(command, connection.http.new_id)])
+        (report,) = await connection.submit(documents, seconds(wait_s=wait_s))
         return report
 
     async def submit_list(

@@ -263,8 +263,11 @@ class ClusterConnection:
             self.nodes.move_on(url)
 
     async def filled(self, documents: Sequence[Mapping[str, object]]) -> Sequence[Mapping[str, object]]:
-        with nullcontext() if self.own.is_known else self.nodes.hurried():
-            return await self.own.fill(self.get, documents)
+        """Returns the commands with the account filled in. It does not overtake earlier calls that look it up."""
+        if self.own.must_wait(documents):
+            with self.nodes.hurried():
+                await self.own.learn_for(self.get, documents)
+        return self.own.all_filled(documents)
 
     async def _account_for_commands(self) -> str | None:
         with self.nodes.hurried():

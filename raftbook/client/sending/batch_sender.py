@@ -4,7 +4,9 @@ from collections.abc import Sequence
 from enum import Enum, auto
 from itertools import islice
 from math import inf
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 from raftbook.client.policy.failures import HeldUpError, LostAnswerError, would_overtake
 from raftbook.client.policy.nodes import another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
@@ -43,7 +45,7 @@ class Mode(Enum):
     """Many batches. Each is sent while earlier ones are pending, and each final report restarts the timeout."""
 
 
-class CallSettings(NamedTuple):
+class CallSettings(Struct, frozen=True, gc=False):
     """The settings of one call: its mode, the maximum commands in a request (`batch`), and its timeouts.
 
     The caller waits `wait_s` for reports, `busy_s` for a busy node, and at most `timeout_s` for the network.
@@ -56,7 +58,7 @@ class CallSettings(NamedTuple):
     timeout_s: float
 
 
-class PlannedRequest(NamedTuple):
+class PlannedRequest(Struct):
     """A planned HTTP request to `url`. It submits the commands, or asks for their reports.
 
     The node may wait `wait_s` for their execution. The answer counts as lost after `timeout_s`.
@@ -90,10 +92,11 @@ class BatchSender(Sender):
     def __init__(self, context: Context, numbering: Numbering | None, settings: CallSettings) -> None:
         super().__init__(context, numbering, None)
         self.settings = settings
-        self._is_once = settings.mode is Mode.ONCE
+        self._is_once, self._is_pipeline = settings.mode is Mode.ONCE, settings.mode is Mode.PIPELINE
+        self.is_call = not (self._is_once or self._is_pipeline)
         self.failure: BaseException | None = None
         """The error with which a command was given up. Once it is set, no more commands may be added."""
-        self._deadline = context.clock() + settings.wait_s if settings.mode is Mode.CALL else inf
+        self._deadline = context.clock() + settings.wait_s if self.is_call else inf
         """The time at which the sender gives up on the commands that have no outcome yet.
 
         A pipeline sets it only once a request has brought no result. So time in which the user's program blocks the
@@ -106,7 +109,7 @@ class BatchSender(Sender):
         """Counts the rewinds, which queue sent commands again. Answers to requests of an earlier round are ignored."""
         self._failures: list[RaftbookError] = []
         """The errors since the last answer with reports."""
-        self._is_patient = settings.mode is Mode.PIPELINE
+        self._is_patient = self._is_pipeline
         """Whether to keep retrying after all nodes have failed, even if no node can have received a command."""
         self._drops_pending = False
         """Whether the next resend includes the commands that are pending at a node.
@@ -174,15 +177,14 @@ class BatchSender(Sender):
 
     def next_post(self) -> PlannedRequest | None:
         self.choose_node()
-        is_ahead = self.settings.mode is Mode.PIPELINE and not self._is_probing
+        is_ahead = self._is_pipeline and not self._is_probing
         if (self._sent and self._rewind_at is None and not is_ahead) or not (
             commands := self.take(self.settings.batch)
         ):
             return None
         request = self._request(commands, 0.0 if is_ahead else self.attempt_s, None)
-        is_renewable = self.settings.mode is Mode.PIPELINE and not any(command.may_be_taken for command in commands)
-        if is_renewable and self._renewals < MAX_RENEWALS:
-            return request._replace(leaves_by=self._context.clock() + HELD_UP_S)
+        if self._is_pipeline and self._renewals < MAX_RENEWALS and not any(one.may_be_taken for one in commands):
+            request.leaves_by = self._context.clock() + HELD_UP_S
         return request
 
     def next_follow(self) -> PlannedRequest | None:
@@ -196,7 +198,7 @@ class BatchSender(Sender):
 
     def _request(self, commands: list[Outgoing], wait_s: float, follows: tuple[str, int] | None) -> PlannedRequest:
         answer_s = self.settings.timeout_s
-        if self.settings.mode is Mode.CALL or (wait_s and commands[0].stamp is not None):
+        if self.is_call or (wait_s and commands[0].stamp is not None):
             answer_s = min(answer_s, ANSWER_S)
         patience_s = max(wait_s, self._deadline - self._context.clock()) + self.settings.timeout_s
         return PlannedRequest(self.url, commands, wait_s, wait_s + answer_s, follows, self._round, patience_s)
@@ -230,7 +232,7 @@ class BatchSender(Sender):
         """
         if not self._is_once:
             command.document = with_not_after(command.given, now_ns)
-        if previous is None and numbering is not None and self.settings.mode is Mode.CALL and len(self._unsent) > 1:
+        if previous is None and numbering is not None and self.is_call and len(self._unsent) > 1:
             ends = [end for one in self._unsent if type(end := one.given.get("not_after")) is int]
             self._wait_at_least(min(max(ends, default=0) - now_ns, 2**63) / 1e9)
         super()._prepare(command, previous, numbering, now_ns)
@@ -291,20 +293,23 @@ class BatchSender(Sender):
         self._rewind_after(0.0)
 
     def _begin_wait(self, waited_s: float) -> None:
-        if self.settings.mode is Mode.PIPELINE and self._deadline == inf:
+        if self._is_pipeline and self._deadline == inf:
             self._deadline = self._context.clock() + self.settings.wait_s - waited_s
 
     def _heard_reports(self, request: PlannedRequest, reports: Sequence[Report]) -> None:
         self._failures.clear()
-        if self._busy_since is not None and self.settings.mode is Mode.PIPELINE and request.follows is None:
+        if self._busy_since is not None and self._is_pipeline and request.follows is None:
             self._deadline = inf
         self._busy_since = None
         # Go in reverse order, since giving up a command also gives up the later ones.
-        for command, report in zip(reversed(request.commands), reversed(reports), strict=True):
-            self.answered(command, report)
-        if any(one.report is not None and (one.stamp or one.report.get("log_index")) for one in request.commands):
+        has_executed = False
+        for place in range(len(reports) - 1, -1, -1):
+            self.answered(command := request.commands[place], reports[place])
+            if command.report is not None and (command.stamp or command.report.get("log_index")):
+                has_executed = True
+        if has_executed:
             self._is_probing = False
-            if self.settings.mode is Mode.PIPELINE:
+            if self._is_pipeline:
                 self._deadline = inf
         elif request.wait_s and any(command.is_followed for command in request.commands):
             self._on_stall(request)
@@ -316,13 +321,13 @@ class BatchSender(Sender):
         resending such commands, since it may get the report of a duplicate, which lacks the trades.
         """
         first = request.commands[0]
-        is_first_wait = self.settings.mode is Mode.CALL and request.follows is None and len(self._context.nodes) > 1
+        is_first_wait = self.is_call and request.follows is None and len(self._context.nodes) > 1
         if self._rewind_at is None and (first.stamp is not None or is_first_wait):
             self.leave(self._cause_of_delay())
         self._drops_pending = self._rewind_at is not None
         not_after = first.document.get("not_after")
         is_lost = self._is_probing and isinstance(not_after, int) and not_after < self._context.log_time_ns()
-        if is_lost and self.settings.mode is Mode.PIPELINE and first.stamp is None and self._awaits_answers():
+        if is_lost and self._is_pipeline and first.stamp is None and self._awaits_answers():
             self.give_up_all(LostAnswerError("their node has failed"))
 
     def _heard_error(self, request: PlannedRequest, error: BaseException) -> None:
@@ -348,7 +353,7 @@ class BatchSender(Sender):
         for command in request.commands:
             self.answered(command, problem)
         self._deadline = max(self._deadline, now + pause_s + min(ATTEMPT_WAIT_S, self.settings.wait_s))
-        self._renews = self.settings.mode is Mode.PIPELINE
+        self._renews = self._is_pipeline
         if now + pause_s > self._busy_since + self.settings.busy_s:
             self.give_up(request.commands[0], problem)
 

@@ -1,6 +1,7 @@
 """Runs a Sender over order connections: it reconnects, fails over, and ends each command's wait (SENDING.md)."""
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -135,7 +136,7 @@ class Driver:
                 stream = await self._streams.open_first()
             except StreamEndedError as error:
                 raise UnreachableError(str(error)) from error
-            staying.callback(self._pending.give_back, numbering := self._pending.take_numbering())
+            staying.callback(self._pending.give_back, numbering := self._pending.take_numbering(os.getpid()))
             self._staying = staying.pop_all()
         self._sender = Sender(context_of(self.http, self._nodes), numbering, self._done)
         self.url, self._is_closing = stream.url, False

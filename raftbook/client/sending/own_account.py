@@ -1,7 +1,7 @@
 """The account that a client fills in where a call names none: its `account`, or else the only account of its key."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any, Final, cast
 
@@ -64,14 +64,14 @@ class OwnAccount:
     def filled(self, document: Mapping[str, object]) -> Mapping[str, object]:
         return {**document, "account": self._name} if self._name and lacks_account(document) else document
 
-    async def fill(self, get: Get, documents: Sequence[Mapping[str, object]]) -> Sequence[Mapping[str, object]]:
-        """Returns the commands with the account filled in.
+    def must_wait(self, documents: Sequence[Mapping[str, object]]) -> bool:
+        """Whether the account must be looked up first: for these commands, or for earlier calls that still wait."""
+        return self._waiting > 0 or (not self.is_known and any(map(lacks_account, documents)))
 
-        If earlier calls are still looking up the account, this call waits too, so that it does not overtake them.
-        """
-        if not self.is_known and any(map(lacks_account, documents)):
+    async def learn_for(self, get: Get, documents: Sequence[Mapping[str, object]]) -> None:
+        """Looks the account up. It raises only if one of the commands needs it."""
+        with nullcontext() if not self.is_known and any(map(lacks_account, documents)) else suppress(RaftbookError):
             await self.name(get)
-        elif self._waiting:
-            with suppress(RaftbookError):
-                await self.name(get)
+
+    def all_filled(self, documents: Sequence[Mapping[str, object]]) -> Sequence[Mapping[str, object]]:
         return [self.filled(one) for one in documents] if self._name else documents

@@ -11,7 +11,6 @@ limit, or once the new node has had a majority for LONGEST_HOLD_S.
 
 import asyncio
 import logging
-import os
 import secrets
 from collections.abc import Sequence
 from functools import partial
@@ -86,13 +85,13 @@ class PendingCommands:
         self.slots = PerLoop(partial(Slots, MAX_CALLS))
         self.slots_of_cancels = PerLoop(partial(Slots, MAX_CALLS))
 
-    def take_numbering(self, name: int | None = None) -> Numbering:
+    def take_numbering(self, process_id: int, name: int | None = None) -> Numbering:
         """Lends a Numbering for the stamps of one call: the most recently returned one, or a new one if none is idle.
 
         So concurrent calls have separate numbers, and one call's higher number never blocks another call's command.
         It prefers the one with this sender `name`.
         """
-        idle = self._idle.setdefault(process_id := os.getpid(), [])
+        idle = self._idle.setdefault(process_id, [])
         try:
             if name is None:
                 numbering = idle.pop()

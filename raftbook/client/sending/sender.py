@@ -90,6 +90,8 @@ class Sender:
         """The error that makes the sender leave the node at `url`, or None. Call `arrive` at the next node."""
         self.retry_reason = ""
         """The reason why the commands will be resent to the same instance. Empty if they will not."""
+        self.has_copies = False
+        """Whether a command was pending without a stamp. Its report may then be that of an earlier copy."""
         self._rewind_at: float | None = None
         """The earliest time of the next rewind, which queues the sent commands again. None if none is planned."""
         self._context = context
@@ -141,13 +143,13 @@ class Sender:
 
         Without a `limit`, it returns as many as the window has room for. That is infinite unless a node was busy.
         """
-        now, taken = self._context.clock(), list[Outgoing]()
+        taken: list[Outgoing] = []
         if self.leaving is not None or (self._rewind_at is not None and not self._rewind()) or not self._unsent:
             return taken
         if limit is None:
             limit = self._window.size - len(self._sent)
         numbering = self.numbering
-        is_refused = numbering is not None and now < numbering.unstamped_until
+        is_refused = numbering is not None and self._context.clock() < numbering.unstamped_until
         if is_refused or not self._context.takes_stamps(self.url):
             numbering = None
         log_time, previous = self._context.log_time_ns(), next(reversed(self._sent), None)
@@ -256,6 +258,7 @@ class Sender:
             command.pending, command.may_be_taken = answer, True
             if command.stamp is None and submission_of(answer) not in command.copies:
                 command.copies += (submission_of(answer),)
+                self.has_copies = True
             self._on_pending(command, answer)
         elif answer["status"] == "skipped":
             self._skipped(command, answer)

@@ -1,14 +1,18 @@
 """Sends the requests that a BatchSender plans, and passes the answers back to it (SENDING.md)."""
 
 import asyncio
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, cast
+from typing import Final, NamedTuple, cast
+
+from msgspec.structs import replace
 
 from raftbook.client.policy.failures import LostAnswerError, is_cancellation, lost_if_taken, no_slot
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes
+from raftbook.client.policy.slots import Slots
 from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, CallSettings, Mode, PlannedRequest
 from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.orphans import Cancel, cancels_by_sender
@@ -37,22 +41,41 @@ def context_of(http: HttpExchange, nodes: Nodes) -> Context:
     return Context(nodes, asyncio.get_running_loop().time, http.clock.now_ns, http.takes_stamps, http.outcomes)
 
 
+class _OfLoop(NamedTuple):
+    """All that a call needs of its event loop and process. It is one value, since each lookup costs a system call."""
+
+    context: Context
+    slots: Slots
+    calls: CallConnections | None
+    process_id: int
+
+
+def _of_loop(
+    http: HttpExchange, nodes: Nodes, pending: PendingCommands, calls: PerLoop[CallConnections] | None
+) -> _OfLoop:
+    return _OfLoop(context_of(http, nodes), pending.slots.get(), None if calls is None else calls.get(), os.getpid())
+
+
 class Submitting:
     """Does the I/O of calls and pipelines. A call with one command uses a WebSocket if it can, all else HTTP."""
 
     def __init__(
         self, http: HttpExchange, nodes: Nodes, pending: PendingCommands, calls: PerLoop[CallConnections] | None = None
     ) -> None:
-        self._http, self._nodes, self._pending, self._calls = http, nodes, pending, calls
+        self._http, self._nodes, self._pending = http, nodes, pending
+        self._of_loop = PerLoop(partial(_of_loop, http, nodes, pending, calls))
 
-    def open_sender(self, settings: CallSettings, name: int | None = None) -> BatchSender:
+    def open_sender(
+        self, settings: CallSettings, name: int | None = None, of_loop: _OfLoop | None = None
+    ) -> BatchSender:
         """Returns the BatchSender of one call, for `close_sender`. It stamps under `name`, unless another call does so.
 
         Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
         higher stamp number could then keep them from ever running.
         """
-        numbering = None if settings.mode is Mode.ONCE else self._pending.take_numbering(name)
-        return BatchSender(context_of(self._http, self._nodes), numbering, settings)
+        of_loop = of_loop or self._of_loop.get()
+        numbering = None if settings.mode is Mode.ONCE else self._pending.take_numbering(of_loop.process_id, name)
+        return BatchSender(of_loop.context, numbering, settings)
 
     def close_sender(self, sender: BatchSender) -> None:
         for command in () if sender.is_idle else sender.open_commands:  # The call was canceled.
@@ -68,19 +91,23 @@ class Submitting:
         for command in commands:
             if "valid_for_s" in command.given and settings.mode is Mode.CALL:  # It counts from the call.
                 command.given = with_not_after(command.given, self._http.clock.now_ns())
-        slots, limit_s = self._pending.slots.get(), max(settings.wait_s, settings.busy_s, settings.timeout_s)
+        of_loop = self._of_loop.get()
+        slots, limit_s = of_loop.slots, max(settings.wait_s, settings.busy_s, settings.timeout_s)
         only_cancels = all(document.get("op") in _CANCELS for document in documents)
         if not await slots.take(CANCEL_SLOT_WAIT_S if only_cancels else limit_s):
             slots = self._pending.slots_of_cancels.get()
             if not (only_cancels and await slots.take(limit_s)):
                 raise no_slot(limit_s)
-        sender = self.open_sender(settings, name)
+        sender = self.open_sender(settings, name, of_loop)
         try:
             sender.extend(commands)
             while not sender.is_idle:
-                if not await self.send_next(sender) and not await self.follow_next(sender):
+                if not await self.send_next(
+                    sender, of_loop.calls if sender.is_call else None
+                ) and not await self.follow_next(sender):
                     await asyncio.sleep(sender.pause_s or 0.0)
-            await self.fetch_earlier_copies(commands)
+            if sender.has_copies:
+                await self.fetch_earlier_copies(commands)
             if sender.failure is None:
                 slots.window.widen()
         except BaseException as error:
@@ -122,15 +149,15 @@ class Submitting:
         while True:
             batch, cancels = cancels[:ORPHANS_PER_REQUEST], cancels[ORPHANS_PER_REQUEST:]
             with suppress(RaftbookError):
-                reports = await self.call([cancel for _, cancel in batch], settings._replace(batch=len(batch)), name)
+                reports = await self.call([cancel for _, cancel in batch], replace(settings, batch=len(batch)), name)
                 if all(one.get("reason") != "submission_expired" for one in reports):
                     batch = [one for one in batch if may_run_after(one[0], reports)]
             if not (cancels := cancels + batch) or clock() > deadline:
                 return not cancels
             await asyncio.sleep(RETRY_S if batch else 0)
 
-    async def send_next(self, sender: BatchSender) -> bool:
-        """Sends the next batch. Returns False if there is none to send now."""
+    async def send_next(self, sender: BatchSender, calls: CallConnections | None = None) -> bool:
+        """Sends the next batch; a single command over `calls`. Returns False if there is none to send now."""
         if not sender.is_idle and self._pending.hold_up(url := sender.choose_node()):
             if sender.pause_s:
                 return False
@@ -142,23 +169,23 @@ class Submitting:
                 outcome = error
             sender.was_held(outcome, has_majority=self._pending.has_majority)
             return True
-        return await self._exchange(sender, sender.next_post())
+        return await self._exchange(sender, sender.next_post(), calls)
 
     async def follow_next(self, sender: BatchSender) -> bool:
         """Asks for the oldest pending reports. Returns False if there are none."""
         return await self._exchange(sender, sender.next_follow())
 
-    async def _exchange(self, sender: BatchSender, request: PlannedRequest | None) -> bool:
+    async def _exchange(
+        self, sender: BatchSender, request: PlannedRequest | None, calls: CallConnections | None = None
+    ) -> bool:
         """Sends a request, if there is one, and passes its reports or its error to the sender."""
         if request is None:
             return False
         http, nodes, url, is_post = self._http, self._nodes, request.url, request.follows is None
         try:
-            await check_address(http, nodes, url, request.timeout_s)
-            calls = (
-                self._calls if is_post and sender.settings.mode is Mode.CALL and len(request.commands) == 1 else None
-            )
-            if calls is not None and (report := await calls.get()[url].submit(request, nodes)):
+            if nodes.needs_probe(url):
+                await check_address(http, nodes, url, request.timeout_s)
+            if calls is not None and len(request.commands) == 1 and (report := await calls[url].submit(request, nodes)):
                 reports = [report]
             else:
                 async with watching(http, nodes, url, interrupts=request.may_be_dropped):
@@ -171,7 +198,7 @@ class Submitting:
                 await asyncio.sleep(ROUND_PAUSE_S)
         else:
             sender.heard(request, reports)
-            if is_post and sender.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
+            if is_post and not sender.is_call and request.commands[0].stamp is None:
                 self._pending.note(url, request.commands)
         return True
 
@@ -180,8 +207,8 @@ class Submitting:
 
         An error response after which posted commands may still run is raised as LostAnswerError.
         """
-        url, commands, wait_s, timeout_s, follows, *_ = request
-        parameters, ask = {"wait_s": f"{wait_s:.3f}"}, partial(self._http.request, url, timeout_s=timeout_s)
+        url, commands, wait_s, follows = request.url, request.commands, request.wait_s, request.follows
+        parameters, ask = {"wait_s": f"{wait_s:.3f}"}, partial(self._http.request, url, timeout_s=request.timeout_s)
         if follows is not None:
             path = "/v1/submissions/{}/{}".format(*follows)
             answer = await ask("GET", path, {"count": str(len(commands)), **parameters}, busy_timeout_s=busy_s)

@@ -29,16 +29,16 @@ class PlainFrames(NamedTuple):
     is_text: bool
 
 
-def read_plain_frames(data: bytes, at: int) -> PlainFrames:
+def read_plain_frames(data: bytes, at: int, max_count: int) -> PlainFrames:
     """Reads consecutive plain frames from `at`: complete, masked, final, under 64 KiB, and binary or ASCII text.
 
-    It stops before the first other frame, and where text changes to binary or back. O(bytes read).
+    It stops after `max_count`, before the first other frame, and where text changes to binary or back. O(bytes read).
     """
     payloads: list[bytes] = []
     ends: list[int] = []
     size = len(data)
     kind = _BINARY if at < size and data[at] == _BINARY else _TEXT
-    while at + 2 + _MASK_BYTES <= size and data[at] == kind:
+    while at + 2 + _MASK_BYTES <= size and data[at] == kind and len(ends) < max_count:
         length = data[at + 1] - _MASKED
         mask = at + 2
         if length == _LENGTH_OF_16_BITS:

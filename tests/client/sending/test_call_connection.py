@@ -71,7 +71,9 @@ async def writes(trader, monkeypatch):
 
 @pytest.mark.parametrize("has_stamps", [True, False])
 async def test_each_command_with_a_stamp_or_a_safe_repeat_uses_the_websocket(trader, writes, monkeypatch, has_stamps):
-    monkeypatch.setattr(trader._connection.http, "takes_stamps", lambda _: has_stamps)
+    if not has_stamps:
+        monkeypatch.setattr(trader._connection.http, "heard", lambda *_: None)
+        trader._connection.http._takes_stamps.clear()
     on_websocket = set()
     for row in TABLE:
         writes.clear()

@@ -7,7 +7,6 @@ import httpx2
 import pytest
 
 from raftbook.client.sending.batch_sender import CallSettings, Mode
-from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import MAX_CALLS, PendingCommands
 from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, Pipeline, check_window
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
@@ -206,7 +205,7 @@ async def piped(venue, commands, *, window=10, batch=1):
     noted = []
     sender, fill = (
         venue.submitting.open_sender(CallSettings(Mode.PIPELINE, batch, 6, 6, 5)),
-        partial(OwnAccount().fill, None),
+        partial(asyncio.sleep, 0),
     )
     lists = [one async for one in Pipeline(venue.submitting, sender, window, noted.append, fill).run(commands)]
     assert [answer for one in lists for answer in one] == [*enumerate(noted)]

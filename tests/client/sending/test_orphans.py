@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from raftbook.client.sending.submitting import Submitting
 from raftbook.errors import OutcomeUnknownError
 from tests.client.commands import new
 from tests.support.contracts import CONTRACTS
@@ -17,7 +18,9 @@ class SlowNetwork:
     def __init__(self, client) -> None:
         self._client, self._fetch, self._held = client, client._connection.http._fetch, []
         self.is_holding, self.arrives_after, self.sent = False, None, []
-        client._connection.http._fetch, client._connection.submitting._calls = self._send, None
+        connection = client._connection
+        connection.http._fetch = self._send
+        connection.submitting = Submitting(connection.http, connection.nodes, connection.pending)  # It has only HTTP.
 
     async def _send(self, url, request):
         if request.method == "POST" and self.is_holding:

@@ -17,7 +17,7 @@ from raftbook.serving.server.connection import ServerState
 from raftbook.serving.server.conversation import GOING_AWAY
 from raftbook.serving.server.quota import Share, quota_of_bodies
 from raftbook.serving.server.request_head import RequestHead
-from raftbook.serving.server.websocket_protocol import MAX_FRAME_BYTES, SLICE_BYTES, NodeWebSocketProtocol
+from raftbook.serving.server.websocket_protocol import MAX_FRAME_BYTES, SLICE_FRAMES, NodeWebSocketProtocol
 from tests.support.effort import tries
 
 FIELDS = [
@@ -208,6 +208,21 @@ async def test_all_plain_frames_from_one_socket_read_reach_the_listener_in_one_c
     assert (len(listener.heard), listener.calls) == (100, 1)
 
 
+@pytest.mark.parametrize(
+    ("payload", "per_turn"),
+    [(b"order", SLICE_FRAMES), ("ü".encode(), SLICE_FRAMES), (b" " * 1_000, 65)],
+    ids=["plain", "for the library", "long"],
+)
+async def test_a_burst_is_read_in_slices_that_limit_both_frames_and_bytes(payload, per_turn):
+    protocol, _, listener = opened()
+    protocol.data_received(frame(Opcode.TEXT, payload) * (2 * per_turn + 1))
+    counts = []
+    for _ in range(3):
+        counts.append(len(listener.heard))
+        await asyncio.sleep(0)
+    assert counts == [per_turn, 2 * per_turn, 2 * per_turn + 1]
+
+
 async def test_reading_pauses_while_the_client_does_not_read_its_answers():
     protocol, transport, listener = opened()
     protocol.pause_writing()
@@ -221,7 +236,7 @@ async def test_reading_pauses_while_the_client_does_not_read_its_answers():
 def test_a_close_frame_in_buffered_input_is_still_read_at_shutdown():
     async def end() -> bool:
         protocol, transport, _ = opened([1])
-        waits = frame(Opcode.TEXT, b"queued") + frame(Opcode.TEXT, b" " * SLICE_BYTES)
+        waits = frame(Opcode.TEXT, b"queued") + frame(Opcode.TEXT, b" " * MAX_FRAME_BYTES)
         protocol.data_received(waits + frame(Opcode.CLOSE, b"\x03\xe8"))
         assert not transport.closed, "a slice was read, and the interface holds the connection"
         protocol.end(GOING_AWAY, "the node is shutting down")
@@ -236,7 +251,7 @@ def test_a_close_frame_in_buffered_input_is_still_read_at_shutdown():
 def test_the_fast_reader_stops_at_the_first_frame_that_is_not_plain(frames, other, cut):
     assume(frames or other[0] != 0x82)  # Binary frames are plain too, but not together with text.
     data = b"".join(frames)
-    read = read_plain_frames(b"any" + data + other[:cut], 3)
+    read = read_plain_frames(b"any" + data + other[:cut], 3, SLICE_FRAMES)
     assert [3 + len(b"".join(frames[: count + 1])) for count in range(len(frames))] == read.ends
     assert len(read.payloads) == len(frames)
 

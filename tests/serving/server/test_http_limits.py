@@ -482,7 +482,7 @@ async def test_a_burst_of_frames_is_read_one_slice_per_loop_iteration(monkeypatc
     slices = []
     take_frames = NodeWebSocketProtocol._take_frames
 
-    def counted(protocol: NodeWebSocketProtocol, data: bytes) -> int:
+    def counted(protocol: NodeWebSocketProtocol, data: bytes) -> tuple[int, int]:
         slices.append(take_frames(protocol, data))
         return slices[-1]
 
@@ -495,8 +495,8 @@ async def test_a_burst_of_frames_is_read_one_slice_per_loop_iteration(monkeypatc
         heard = b""
         while heard.count(b"pong") < 2_000:
             heard += await asyncio.wait_for(reader.read(65536), PATIENCE_S)
-    assert sum(slices) == 2_000 * len(ping)
-    assert max(slices) <= websocket_protocol.SLICE_BYTES
+    assert sum(size for size, _ in slices) == 2_000 * len(ping)
+    assert max(count for _, count in slices) <= websocket_protocol.SLICE_FRAMES
 
 
 async def test_the_number_of_pipelined_requests_is_limited():
