@@ -13,7 +13,7 @@ from msgspec import UNSET
 from raftbook.client.live.feed_streams import FeedPool, FeedStreams
 from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.policy.loops import PerLoop
-from raftbook.client.policy.nodes import Nodes, checked_urls_of, is_https, urls_of_members
+from raftbook.client.policy.nodes import Nodes, checked_urls_of, is_https
 from raftbook.client.policy.slots import LaterRequest, SharedRequest
 from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.call_connection import CallConnections
@@ -24,9 +24,10 @@ from raftbook.client.sending.pipelining import Pipeline
 from raftbook.client.sending.session import Session
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.transport import binary
-from raftbook.client.transport.health import leave_throttling_proxy, watching
+from raftbook.client.transport.health import watching
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.leader import LeaderPreference
+from raftbook.client.transport.membership import LEARN_AGAIN_S, Membership
 from raftbook.client.transport.search import answering_urls, read_anywhere, send_once
 from raftbook.client.transport.signatures import Collector, Fetcher
 from raftbook.client.transport.stream_connection import Encoding, Streams
@@ -43,13 +44,10 @@ from raftbook.client.values.arguments import (
 from raftbook.client.values.own_ids import AccountLike
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
 from raftbook.notary.voters import Voters
-from raftbook.security.signing import MEMBERS_HEADER
 lazy from raftbook.client.values.documents import Cluster, ReadOptions, Report
 
 READ_WAIT_S: Final = 5.0
 """The longest time that a read waits for its node to reach the requested log index."""
-LEARN_AGAIN_S: Final = (10.0, 30.0)
-"""The range of the random delay between a stream's reconnect and the request for the cluster's nodes."""
 
 
 class ClusterConnection:
@@ -59,6 +57,7 @@ class ClusterConnection:
         self,
         http: HttpExchange,
         nodes: Nodes,
+        membership: Membership,
         own: OwnAccount,
         timeout_s: float = 10.0,
         encoding: Encoding = "json",
@@ -69,11 +68,7 @@ class ClusterConnection:
         """The parameters from `timeout_s` on are those of RaftbookClient."""
         self.http, self.nodes, self.own, self.timeout_s = http, nodes, own, timeout_s
         self.fetcher = Fetcher()
-        self._seed = random.SystemRandom().random()
-        """Seeds the shuffle of the nodes' URLs, so that the clients of a failed node spread over the others."""
-        self._encoding = encoding
-        http.on_throttled = partial(leave_throttling_proxy, nodes=nodes)
-        http.on_new_members = partial(_learn_members, nodes, self._seed)
+        self._membership, self._encoding = membership, encoding
         self.leader = LeaderPreference(http, nodes, nodes.given if prefer_leader else ())
         self.pending = PendingCommands(http, is_enabled=keep_order)
         self.feed_pools = PerLoop(FeedPool)
@@ -176,7 +171,7 @@ class ClusterConnection:
             self.leader.begin_contact(seeks_leader=seeks_leader)
         answer = await self.ask("/v1/cluster", {})
         self.leader.heard_cluster(answer)
-        _learn(self.nodes, self._seed, self.http, answer)
+        self._membership.learn(self.http, self.nodes, answer)
         self.nodes.is_gateway = "shards" in (cluster := cast("Cluster", answer.document))
         return cluster
 
@@ -203,7 +198,7 @@ class ClusterConnection:
         """
         if self.nodes.current in self.http.crowded:
             urls = [url for url in self.nodes.given if self.http.has_answered(url)]
-            self.nodes.prefer(random.Random(self._seed).sample(urls, len(urls)))  # noqa: S311 (no secret)
+            self.nodes.prefer(self._membership.shuffled(urls))
 
     def fetcher_url(self) -> str | None:
         """Returns the URL of the node that relays the signatures of unreachable voters, or None."""
@@ -346,18 +341,3 @@ class Connected:
 def connection_of(client: Connected) -> ClusterConnection:
     """Returns a client's connection, for raftbook's own code."""
     return client._connection  # noqa: SLF001 (of this module)
-
-
-def _learn(nodes: Nodes, seed: float, http: HttpExchange, cluster: Answer) -> None:
-    urls = urls_of_members(cluster)
-    nodes.learn(random.Random(seed).sample(urls, len(urls)))  # noqa: S311 (no secret)
-    if not nodes.is_fixed:
-        http.hidden.learn(nodes.given, urls)
-        http.members_version = cluster.headers.get(MEMBERS_HEADER, "")
-
-
-async def _learn_members(nodes: Nodes, seed: float, http: HttpExchange, url: str) -> None:
-    """Asks the node at `url` for its members, unless it is only a feed address. A crowd spreads these requests."""
-    await asyncio.sleep(random.SystemRandom().uniform(*LEARN_AGAIN_S) if url in http.crowded else 0)
-    if url in nodes.round():
-        _learn(nodes, seed, http, await http.request(url, "GET", "/v1/cluster", {}, timeout_s=READ_WAIT_S))

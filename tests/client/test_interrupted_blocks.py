@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftbook.client.blocking import Blocking, LoopThread
+from raftbook.client.blocking.runner import LoopThread
+from raftbook.client.blocking.wrapping import Blocking
 
 
 class Resource:

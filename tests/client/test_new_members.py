@@ -5,7 +5,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from raftbook.client.connection import LEARN_AGAIN_S
+from raftbook.client.transport.membership import LEARN_AGAIN_S
 from raftbook.formats.json import command_from_fields
 from tests.client.commands import new
 

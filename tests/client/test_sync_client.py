@@ -65,7 +65,7 @@ def test_a_blocking_send_waits_for_the_event_loop_thread_except_during_a_burst(s
         monkeypatch.setattr(session._runner, "call", lambda function: waits.append(1) or call(function))
         monkeypatch.setattr(Session, "outstanding", 1)
         for burst_s, name, expected in ((-1, "lone", 3), (3_600, "burst", 3)):
-            monkeypatch.setattr("raftbook.client.blocking._BURST_S", burst_s)
+            monkeypatch.setattr("raftbook.client.blocking.streams._BURST_S", burst_s)
             futures = [session.send(new(f"{name}{number}", account="lou", price="20.00")) for number in range(3)]
             assert [future.result()["status"] for future in futures] == ["accepted"] * 3
             assert len(waits) == expected

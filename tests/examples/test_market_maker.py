@@ -17,7 +17,7 @@ from unittest.mock import Mock
 import pytest
 
 import raftbook
-from raftbook.client.blocking import SyncSession
+from raftbook.client import SyncSession
 from raftbook.errors import UnreachableError
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from tests.support.waiting import block_until

@@ -9,6 +9,7 @@ signatures.py           collects the signatures of the voters
 http.py                 requests to one node
 search.py               finds an address that works, and sends a request there
 leader.py               finds the leader among the user's URLs, and moves there
+membership.py           keeps the list of nodes current
 websocket.py            parses incoming WebSocket frames
 silence.py              tells a silent or held-up connection from a quiet market
 stream_connection.py    one WebSocket to one node

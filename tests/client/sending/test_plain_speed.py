@@ -106,7 +106,7 @@ def held_loop(client):
 
 
 def test_a_blocking_session_enforces_max_outstanding_and_validates_commands_during_a_burst(served, monkeypatch):
-    monkeypatch.setattr("raftbook.client.blocking._BURST_S", 60)
+    monkeypatch.setattr("raftbook.client.blocking.streams._BURST_S", 60)
     with raftbook.connect(served.first) as client:
         with client.session(max_outstanding=6) as session:
             monkeypatch.setattr(Sender, "take", lambda _: [])

@@ -18,6 +18,7 @@ from raftbook.client.sending.outgoing import Outgoing, outcome_unknown
 from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.membership import Membership
 from raftbook.client.transport.stream_connection import Message, StreamConnection, StreamEndedError, Streams, encoded
 from raftbook.client.values.answers import Answer, answer_of, refusal
 from raftbook.errors import UnreachableError
@@ -52,7 +53,7 @@ class _MemoryConnection(ClusterConnection):
     """Sends each request once: no answer is lost, and there is one node."""
 
     def __init__(self, link: _Link, account: str | None) -> None:
-        super().__init__(link, Nodes([URL]), OwnAccount(account))
+        super().__init__(link, nodes := Nodes([URL]), Membership(nodes), OwnAccount(account))
         self.link = link
         self.nodes.learn(())
 
@@ -119,7 +120,6 @@ class _Link(HttpExchange):
     def __init__(self, service: MemoryService, id_count: int) -> None:
         super().__init__(Authenticator(None), None, httpx2.AsyncBaseTransport())
         self.id_count = id_count
-        self.new_id = self._next_id
         self.clock = _Clock(service)
         self._calls = Calls(service)
         self._headers = {
@@ -129,7 +129,7 @@ class _Link(HttpExchange):
             CLUSTER_ID_HEADER.lower(): service.cluster_id,
         }
 
-    def _next_id(self) -> str:
+    def new_id(self) -> str:
         self.id_count += 1
         return f"cl-{self.id_count:024x}"
 

@@ -12,7 +12,7 @@ from collections.abc import Coroutine
 from concurrent.futures import Future
 from typing import Any, Final
 
-from raftbook.client.blocking import Runner
+from raftbook.client.blocking.runner import Runner
 
 LONGEST_WAIT_S: Final = 120.0
 """A call raises TimeoutError after this many simulated seconds. Nothing outside the loop can end its wait."""
