@@ -6,6 +6,8 @@ from email.utils import parsedate_to_datetime
 from math import inf
 from typing import Final
 
+from msgspec import Struct
+
 from raftbook.client.policy.backoff import doubled_s
 from raftbook.errors import ProblemError
 
@@ -55,14 +57,17 @@ class Throttle:
             self.until = now + min(max(asked_s, own_s), LONGEST_THROTTLE_S)
 
 
-class Window:
+class Window(Struct, gc=False):
     """The number of commands or calls that may be in flight.
 
     It adapts to a rate limit, like TCP's congestion window.
     """
 
-    def __init__(self, limit: float = inf) -> None:
-        self.size = self._limit = limit
+    limit: float = inf
+    size: float = inf
+
+    def __post_init__(self) -> None:
+        self.size = self.limit
 
     def narrow(self, under_way: int) -> None:
         """Halves the window after status 429."""
@@ -70,7 +75,7 @@ class Window:
 
     def widen(self, reports: float = 1) -> None:
         """Counts reports. The window grows by a quarter in each round trip."""
-        self.size = min(self.size + reports / 4, self._limit)
+        self.size = min(self.size + reports / 4, self.limit)
 
     def reset(self) -> None:
-        self.size = self._limit
+        self.size = self.limit

@@ -107,7 +107,7 @@ class BatchSender(Sender):
         """A proxy's 429, if that was the last answer."""
         self._round = 0
         """Counts the rewinds, which queue sent commands again. Answers to requests of an earlier round are ignored."""
-        self._failures: list[RaftbookError] = []
+        self._failures: tuple[RaftbookError, ...] = ()
         """The errors since the last answer with reports."""
         self._is_patient = self._is_pipeline
         """Whether to keep retrying after all nodes have failed, even if no node can have received a command."""
@@ -297,7 +297,7 @@ class BatchSender(Sender):
             self._deadline = self._context.clock() + self.settings.wait_s - waited_s
 
     def _heard_reports(self, request: PlannedRequest, reports: Sequence[Report]) -> None:
-        self._failures.clear()
+        self._failures = ()
         if self._busy_since is not None and self._is_pipeline and request.follows is None:
             self._deadline = inf
         self._busy_since = None
@@ -359,14 +359,13 @@ class BatchSender(Sender):
 
     def _count_failure(self, error: RaftbookError) -> None:
         """Records the failure of a node. Once all nodes have failed, it retries after a pause, or gives up."""
-        self._failures.append(error)
         count, commands = len(self._context.nodes), self.open_commands
+        self._failures = (*self._failures, error)[-count:]
         # Keep retrying stamped commands after a 503. A proxy needs seconds to switch away from a node that stops or
         # hangs.
         is_passing = isinstance(error, ProblemError) and error.status == 503 and error.code != UnreachableError.code
         self._is_patient |= is_passing and any(command.stamp is not None for command in commands)
         if len(self._failures) >= count:
-            del self._failures[:-count]
             failure = failure_of_all(self._failures)
             goes_on = self._is_patient or any(command.is_in_doubt for command in commands)
             if goes_on and not self._is_once and not is_wrong_cluster(failure):

@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple, cast
@@ -156,20 +156,24 @@ class Submitting:
                 return not cancels
             await asyncio.sleep(RETRY_S if batch else 0)
 
-    async def send_next(self, sender: BatchSender, calls: CallConnections | None = None) -> bool:
-        """Sends the next batch; a single command over `calls`. Returns False if there is none to send now."""
+    def send_next(self, sender: BatchSender, calls: CallConnections | None = None) -> Awaitable[bool]:
+        """Sends the next batch; a single command over `calls`. Its result is False if there is none to send now."""
         if not sender.is_idle and self._pending.hold_up(url := sender.choose_node()):
-            if sender.pause_s:
-                return False
-            outcome: bool | UnreachableError | ProblemError
-            try:
-                await check_address(self._http, self._nodes, url, sender.hold_s + ANSWER_S)
-                outcome = await self._pending.wait_watching(url, sender.hold_s, self._nodes)
-            except (UnreachableError, ProblemError) as error:
-                outcome = error
-            sender.was_held(outcome, has_majority=self._pending.has_majority)
-            return True
-        return await self._exchange(sender, sender.next_post(), calls)
+            return self._hold(sender, url)
+        return self._exchange(sender, sender.next_post(), calls)
+
+    async def _hold(self, sender: BatchSender, url: str) -> bool:
+        """Waits until the node at `url` has executed the client's commands that are pending at other nodes."""
+        if sender.pause_s:
+            return False
+        outcome: bool | UnreachableError | ProblemError
+        try:
+            await check_address(self._http, self._nodes, url, sender.hold_s + ANSWER_S)
+            outcome = await self._pending.wait_watching(url, sender.hold_s, self._nodes)
+        except (UnreachableError, ProblemError) as error:
+            outcome = error
+        sender.was_held(outcome, has_majority=self._pending.has_majority)
+        return True
 
     async def follow_next(self, sender: BatchSender) -> bool:
         """Asks for the oldest pending reports. Returns False if there are none."""
