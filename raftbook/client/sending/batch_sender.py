@@ -301,10 +301,10 @@ class BatchSender(Sender):
         if self._busy_since is not None and self._is_pipeline and request.follows is None:
             self._deadline = inf
         self._busy_since = None
-        # Go in reverse order, since giving up a command also gives up the later ones.
         has_executed = False
-        for place in range(len(reports) - 1, -1, -1):
-            self.answered(command := request.commands[place], reports[place])
+        # Go in reverse order, since giving up a command also gives up the later ones.
+        for command, report in zip(reversed(request.commands), reversed(reports), strict=True):
+            self.answered(command, report)
             if command.report is not None and (command.stamp or command.report.get("log_index")):
                 has_executed = True
         if has_executed:

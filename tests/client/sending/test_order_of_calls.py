@@ -201,11 +201,15 @@ class TestConcurrentCallLimit:
         assert (slots.window.size, now()) == (size, 0.1 * (status == 429))
 
 
+async def unchanged(documents):
+    return documents
+
+
 async def piped(venue, commands, *, window=10, batch=1):
     noted = []
     sender, fill = (
         venue.submitting.open_sender(CallSettings(Mode.PIPELINE, batch, 6, 6, 5)),
-        partial(asyncio.sleep, 0),
+        unchanged,
     )
     lists = [one async for one in Pipeline(venue.submitting, sender, window, noted.append, fill).run(commands)]
     assert [answer for one in lists for answer in one] == [*enumerate(noted)]
