@@ -5,8 +5,8 @@ import os
 import sys
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator
-from concurrent.futures import CancelledError, Future, wait
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
+from concurrent.futures import Future, wait
 from contextlib import closing, suppress
 from functools import partial
 from typing import Any, Final, NoReturn
@@ -16,8 +16,6 @@ from msgspec import Struct
 from raftbook.basics.systems import CTRL_C_ENDS_WAITS
 from raftbook.basics.threads import has_greenlets, start_real_thread, unpatched
 from raftbook.client.blocking.greenlets import run_from_greenlet
-from raftbook.client.client import RaftbookClient
-from raftbook.client.connection import connection_of
 from raftbook.client.policy.failures import GIVE_UP, UnusableError
 from raftbook.client.policy.loops import CANNOT_COPY
 
@@ -100,11 +98,11 @@ class _Lifetime(Struct, gc=False):
 class LoopThread(Runner):
     """Runs an event loop in its own thread, until `stop` is called or this object is freed.
 
-    The thread then closes `client`. Every blocking client, session, feed, book and iterator keeps this object alive.
+    The thread then runs `on_end`. Every blocking client, session, feed, book and iterator keeps this object alive.
     The thread must not refer to it, or it would never be freed.
     """
 
-    def __init__(self, client: RaftbookClient | None = None) -> None:
+    def __init__(self, on_end: Callable[[], Awaitable[None]] | None = None) -> None:
         if has_greenlets():
             self._loop: asyncio.AbstractEventLoop = asyncio.SelectorEventLoop(
                 unpatched("selectors", "DefaultSelector")()
@@ -112,7 +110,7 @@ class LoopThread(Runner):
         else:
             self._loop = asyncio.new_event_loop()
         self._submit = run_from_greenlet if has_greenlets() else asyncio.run_coroutine_threadsafe
-        self._thread = start_real_thread(partial(_run_loop, self._loop, client), "raftbook client")
+        self._thread = start_real_thread(partial(_run_loop, self._loop, on_end), "raftbook client")
         self._lifetime = _Lifetime(self._loop, os.getpid())
         self._lock = threading.RLock()
         """Prevents `start` from racing with `stop`. Work that started after the stop would never finish."""
@@ -176,42 +174,11 @@ class LoopThread(Runner):
         self._thread.join()
 
 
-class ThreadOfProcess:
-    """The thread of a client in this process. A forked child starts its own at its first call."""
-
-    def __init__(self, client: RaftbookClient) -> None:
-        self.client = client
-        self._process_id, self._threads = os.getpid(), [LoopThread(client)]
-        """The ancestors' threads stay in this list, since their finalizers could disturb the ancestors' sockets."""
-        self._locks: dict[int, threading.Lock] = {}
-
-    @property
-    def _runner(self) -> LoopThread:
-        if self._process_id != (process_id := os.getpid()):
-            with self._locks.setdefault(process_id, threading.Lock()):  # An inherited lock may be held for ever.
-                if self._process_id != process_id:
-                    connection_of(self.client).http.forget_outcomes()
-                    self._threads.append(LoopThread(self.client))
-                    self._process_id = process_id
-        return self._threads[-1]
-
-    def close(self) -> None:
-        """Closes the client, and ends the thread. A second call does nothing."""
-        runner = self._runner
-        try:
-            if runner.is_running:
-                runner.run(self.client.aclose())
-                runner.stop()
-        except UnusableError, CancelledError:
-            if runner.is_running:  # Otherwise another thread has closed it first.
-                raise
-
-
-def _run_loop(loop: asyncio.AbstractEventLoop, client: RaftbookClient | None) -> None:
+def _run_loop(loop: asyncio.AbstractEventLoop, on_end: Callable[[], Awaitable[None]] | None) -> None:
     loop.run_forever()
     with closing(loop):
-        if client is not None and not connection_of(client).http.is_closed:
-            loop.run_until_complete(client.aclose())
+        if on_end is not None:
+            loop.run_until_complete(on_end())
         loop.run_until_complete(_end_tasks())
 
 

@@ -1,7 +1,6 @@
 """A later call does not overtake an earlier one, and no call waits for ever."""
 
 import asyncio
-from functools import partial
 
 import httpx2
 import pytest

@@ -14,10 +14,10 @@ from typing import Any, Final, Self
 
 from msgspec import UNSET
 
-from raftbook.client.blocking.client import SyncClient
 from raftbook.client.blocking.wrapping import Blocking
 from raftbook.client.connection import connection_of
 from raftbook.client.sending.pipelining import check_window
+from raftbook.client.sync_client import SyncClient
 from raftbook.client.values.arguments import (
     CommandLike,
     NumberLike,

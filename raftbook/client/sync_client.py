@@ -1,11 +1,25 @@
-"""RaftbookClient without `await`."""
+"""The client without `await`, for scripts and notebooks.
+
+    import raftbook
+
+    with raftbook.connect("http://127.0.0.1:8101") as client:
+        report = client.buy("ACME", 5, price="100.25", account="alice")
+        for message in client.feed("trades", "ACME"):
+            ...
+
+Every call runs on RaftbookClient, on an event loop in a thread of its own, and waits for the result. Several threads
+may use one client, and a forked process gets its own thread.
+"""
 
 import asyncio
+import os
+import threading
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Generator, Iterable, Iterator, Sequence
 from concurrent.futures import CancelledError, Executor, ThreadPoolExecutor
 from contextlib import aclosing, closing
 from copy import copy
+from functools import partial
 from itertools import takewhile
 from typing import Any, Self
 
@@ -13,7 +27,7 @@ from msgspec import UNSET
 
 from raftbook.basics.threads import has_greenlets
 from raftbook.client.blocking.greenlets import CallersGreenlet
-from raftbook.client.blocking.runner import LoopThread, Runner, ThreadOfProcess
+from raftbook.client.blocking.runner import LoopThread, Runner
 from raftbook.client.blocking.streams import SyncBook, SyncFeed, SyncSession, closed_meanwhile
 from raftbook.client.blocking.wrapping import (
     Blocking,
@@ -33,6 +47,42 @@ from raftbook.client.values.arguments import CommandLike, as_document, checked_c
 from raftbook.client.values.own_ids import AccountLike
 from raftbook.client.values.wrong_calls import NamesRightCall
 lazy from raftbook.client.values.documents import Report
+
+
+class ThreadOfProcess:
+    """The thread of a client in this process. A forked child starts its own at its first call."""
+
+    def __init__(self, client: RaftbookClient) -> None:
+        self.client = client
+        self._process_id, self._threads = os.getpid(), [LoopThread(partial(_close, client))]
+        """The ancestors' threads stay in this list, since their finalizers could disturb the ancestors' sockets."""
+        self._locks: dict[int, threading.Lock] = {}
+
+    @property
+    def _runner(self) -> LoopThread:
+        if self._process_id != (process_id := os.getpid()):
+            with self._locks.setdefault(process_id, threading.Lock()):  # An inherited lock may be held for ever.
+                if self._process_id != process_id:
+                    connection_of(self.client).http.forget_outcomes()
+                    self._threads.append(LoopThread(partial(_close, self.client)))
+                    self._process_id = process_id
+        return self._threads[-1]
+
+
+async def _close(client: RaftbookClient) -> None:
+    if not connection_of(client).http.is_closed:
+        await client.aclose()
+
+
+def close_client(client: RaftbookClient, runner: Runner) -> None:
+    """Closes `client`, and stops its runner. A second call does nothing."""
+    try:
+        if runner.is_running:
+            runner.run(client.aclose())
+            runner.stop()
+    except UnusableError, CancelledError:
+        if runner.is_running:  # Otherwise another thread has closed it first.
+            raise
 
 
 async def _off_loop(
@@ -105,7 +155,7 @@ class SyncClient(Blocking[RaftbookClient], NamesRightCall):
 
     def close(self) -> None:
         """Closes all connections, feeds and sessions, and ends the thread. A second call does nothing."""
-        self._thread.close()
+        close_client(self._original, self._runner)
 
     def at(self, url: str) -> Self:
         """Returns a client for the node at `url` alone. It shares the connections of this client.
