@@ -230,7 +230,8 @@ class Driver:
 
     def _use(self, stream: StreamConnection) -> None:
         stream.intercept = None if self._tap is None else self._tap.intercept
-        self.connection = OrderConnection(stream, self.http, self._answered, self._check)
+        check = None if self._nodes.is_instance else self._check  # An instance does the failover itself.
+        self.connection = OrderConnection(stream, self.http, self._answered, check)
 
     async def _run(self) -> None:
         """Keeps a connection until the driver or the client is closed, or every node refuses this client.
@@ -340,11 +341,9 @@ class Driver:
     # Leaving a silent node, in time to resend the commands.
 
     def _check(self, silent_s: float) -> None:
-        """Decides what the node's silence means. An instance does the failover itself."""
+        """Decides what the node's silence means."""
         connection, nodes = self.connection, self._nodes
         earlier, self._hangs = self._hangs, nodes.hangs[connection.stream.url]
-        if nodes.is_instance:
-            return
         if not connection.waiting and earlier < self._hangs:
             self._leave_if_safe()  # A feed or a call has found that it hangs. Spare the next command the wait.
         elif silent_s >= SUSPECT_S:

@@ -32,7 +32,7 @@ class OrderConnection[T]:
 
     Its user gives each command a tag. `answered` gets each tag once, with the report or the error. At each step of the
     timer, `check` gets the seconds for which commands have waited without a sign of life, and may `probe` or `abort`.
-    A sign of life is an error, a definite report, or a piece of a long message.
+    A sign of life is an error, a definite report, or a piece of a long message. Without `check`, there is no timer.
     """
 
     def __init__(
@@ -40,7 +40,7 @@ class OrderConnection[T]:
         stream: StreamConnection,
         http: HttpExchange,
         answered: Callable[[T, Report | RaftbookError], None],
-        check: Callable[[float], None],
+        check: Callable[[float], None] | None,
     ) -> None:
         self.stream, self._http, self._answered, self._check = stream, http, answered, check
         self.waiting: dict[int, T] = {}
@@ -84,8 +84,11 @@ class OrderConnection[T]:
 
     async def run(self) -> None:
         """Reads answers until `leave` was called and no command waits. Raises StreamEndedError or ProblemError."""
+        jobs = [self._read(), *([] if self._check is None else [self._keep_time(self._check)])]
+        if self.stream.owning_loop is not None and not self._http.takes_stamps(self.stream.url):
+            jobs.append(self._notice_stamps())
         try:
-            await first_of(self._read(), self._keep_time(), self._notice_stamps())
+            await first_of(*jobs)
         finally:
             self._end_probe()
 
@@ -133,14 +136,13 @@ class OrderConnection[T]:
         while True:
             count = self.answer_count
             await asyncio.sleep(ASK_FOR_STAMPS_S)
-            has_socket = self.stream.owning_loop is not None
-            if count != self.answer_count and has_socket and not (http.takes_stamps(url) or http.is_closed):
+            if count != self.answer_count and not (http.takes_stamps(url) or http.is_closed):
                 with suppress(RaftbookError):
                     await http.ask_who(url)
 
     # Telling whether the node is alive. Pings would notice a hang too late.
 
-    async def _keep_time(self) -> NoReturn:
+    async def _keep_time(self, check: Callable[[float], None]) -> NoReturn:
         signs: tuple[int, int] | None = None
         silent_s = 0.0
         while True:
@@ -151,7 +153,7 @@ class OrderConnection[T]:
             else:
                 silent_s = 0.0
                 self._end_probe()
-            self._check(silent_s)
+            check(silent_s)
 
     def probe(self, ask: Callable[[], Coroutine[Any, Any, None]]) -> None:
         """Runs `ask` in the background, unless a probe runs already. It is canceled when the silence ends."""
