@@ -553,3 +553,39 @@ class TestWebSocketOrderEntry:
         for answer in (problem(503), problem(429), problem(400, "stamp_refused"), problem(500)):
             with pytest.raises(LostAnswerError if answer["status"] == 500 else ProblemError):
                 await submit(answer)
+
+    async def test_the_silence_counts_only_while_commands_wait_and_a_pending_report_does_not_end_it(self):
+        silences = []
+        connection = OrderConnection(socket := Socket(), Venue().http, lambda *_: None, silences.append)
+        running = asyncio.create_task(connection.run())
+        await asyncio.sleep(0.6)
+        for number in (1, 2, 3):
+            connection.add(number, "a", 1, {}, None)
+        for number, answer in enumerate([pending(), accepted(), problem(503)], 1):
+            await asyncio.sleep(0.5)
+            await socket.answer(number, answer)
+        await asyncio.sleep(0.5)
+        running.cancel()
+        await asyncio.wait([running])
+        assert silences == [0, 0, 0, 0.25, 0.5, 0.75, 0, 0.25, 0, 0]
+
+    async def test_a_call_without_an_answer_ends_at_its_own_limit_while_other_calls_get_answers(self, monkeypatch):
+        socket, venue = Socket(), ScriptedNodes(urls=[N1], has_stamps=True)
+        opening = "raftbook.client.sending.call_connection.open_connection"
+        monkeypatch.setattr(opening, lambda *_, **__: asyncio.sleep(0, socket))
+        calls = CallConnections(venue.http)
+
+        def submit():
+            request = PlannedRequest(N1, [outgoing(new("a"), stamp=STAMP)], 0.5, 1, None, 0, patience_s=3)
+            return asyncio.create_task(calls[N1].submit(request, venue.nodes))
+
+        assert await submit() is None
+        lost = submit()
+        await moment()
+        while not lost.done():
+            other = submit()
+            await socket.answer(len(socket.sent) + 1, accepted())
+            assert await other == accepted()
+            await asyncio.wait([lost], timeout=0.4)
+        assert (type(lost.exception()), now()) == (LostAnswerError, 3)
+        await calls.close()
