@@ -35,7 +35,7 @@ from raftbook.serving.service.exchange_service import (
     Client,
     CommandChannel,
     ExchangeService,
-    Place,
+    SubscriptionId,
     SubscriptionOptions,
 )
 from raftbook.serving.service.feeds.delivery import Subscription
@@ -163,10 +163,10 @@ class _InstanceChannel(ForwardingChannel):
         self._venue = service.venue
         self._delivery = service.auditor.tape_reader.delivery
         self._ended_book = service.ended_book
-        self._markets: dict[Place, tuple[MarketChannel, SubscriptionOptions]] = {}
+        self._markets: dict[SubscriptionId, tuple[MarketChannel, SubscriptionOptions]] = {}
         """All subscriptions to market data. Each is local, forwarded, or waits to learn whether its book has ended."""
-        self._local: dict[Place, Subscription] = {}
-        self._finding: dict[Place, asyncio.Task[None]] = {}
+        self._local: dict[SubscriptionId, Subscription] = {}
+        self._finding: dict[SubscriptionId, asyncio.Task[None]] = {}
         self._was_told_stale = False
         self._relay: Relay | None = None
 
@@ -234,10 +234,10 @@ class _InstanceChannel(ForwardingChannel):
             self.client.tell_stale(since, None)
 
     @property
-    def subscriptions(self) -> Collection[Place]:
+    def subscriptions(self) -> Collection[SubscriptionId]:
         return [*self._local, *self._finding, *super().subscriptions]
 
-    def after_catch_up(self, place: Place, then: Callable[[], None], /) -> None:
+    def after_catch_up(self, place: SubscriptionId, then: Callable[[], None], /) -> None:
         if place in self._local:
             self._local[place].after_catch_up(then)
         elif place in self._feeds:
@@ -245,7 +245,7 @@ class _InstanceChannel(ForwardingChannel):
         else:
             then()
 
-    def forward(self, place: Place, upstream: Upstream, feed: Feed, options: SubscriptionOptions) -> None:
+    def forward(self, place: SubscriptionId, upstream: Upstream, feed: Feed, options: SubscriptionOptions) -> None:
         feed.notify_staleness(self.tell_staleness)
         # A feed that resumes from a sequence may get no snapshot. So mark it as stale unless a node confirms in time
         # that it is up to date.
@@ -253,10 +253,10 @@ class _InstanceChannel(ForwardingChannel):
             feed._freshness.doubt(CONNECTION_PATIENCE_S, time.time_ns())  # noqa: SLF001 (as above)
         super().forward(place, upstream, feed, options)
 
-    def place_of(self, channel: Channel) -> Place:
+    def place_of(self, channel: Channel) -> SubscriptionId:
         return channel.key[:2]
 
-    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
+    def _subscribe(self, place: SubscriptionId, channel: Channel, options: SubscriptionOptions) -> None:
         self.unsubscribe(place)
         self.tell_staleness(is_subscribing=True)
         venue, after, interval_ms = self._venue.client, options.after, _interval_ms(options)
@@ -275,20 +275,20 @@ class _InstanceChannel(ForwardingChannel):
         else:
             raise ProblemError(403, "not_at_instance", "an instance does not pass the tape on; subscribe at a node")
 
-    def _fail(self, place: Place, options: SubscriptionOptions, problem: Exception) -> None:
+    def _fail(self, place: SubscriptionId, options: SubscriptionOptions, problem: Exception) -> None:
         self.unsubscribe(place)
         options.fail(problem)
 
-    def _follow_locally(self, place: Place, channel: MarketChannel, options: SubscriptionOptions) -> None:
+    def _follow_locally(self, place: SubscriptionId, channel: MarketChannel, options: SubscriptionOptions) -> None:
         ending = options._replace(fail=partial(self._fail, place, options))
         self._local[place] = self._delivery.subscribe(self.caller.name, self.client.outlet, channel, *ending)
         self._markets[place] = channel, options
 
-    def _find_soon(self, place: Place, channel: MarketChannel, options: SubscriptionOptions) -> None:
+    def _find_soon(self, place: SubscriptionId, channel: MarketChannel, options: SubscriptionOptions) -> None:
         self._finding[place] = asyncio.create_task(self._find(place, channel, options))
         self._markets[place] = channel, options
 
-    async def _find(self, place: Place, channel: MarketChannel, options: SubscriptionOptions) -> None:
+    async def _find(self, place: SubscriptionId, channel: MarketChannel, options: SubscriptionOptions) -> None:
         try:
             if await self._ended_book(channel.symbol, FIND_S) is None:
                 self._follow_locally(place, channel, options)
@@ -323,7 +323,7 @@ class _InstanceChannel(ForwardingChannel):
             if self._auditor.tape_reader.has_book(channel.symbol):
                 self._subscribe(place, channel, options._replace(after=None))
 
-    def unsubscribe(self, place: Place) -> int | None:
+    def unsubscribe(self, place: SubscriptionId) -> int | None:
         position = super().unsubscribe(place)
         if place not in self._markets:
             return position

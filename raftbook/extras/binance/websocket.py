@@ -18,7 +18,7 @@ from raftbook.extras.binance.converted_channel import converted
 from raftbook.formats.json import Json
 from raftbook.serving.server.conversation import Socket
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import Client, Place, SubscriptionOptions
+from raftbook.serving.service.exchange_service import Client, SubscriptionId, SubscriptionOptions
 from raftbook.serving.service.feeds.delivery import MessageChannel
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.on_node import NodeChannel
@@ -87,7 +87,7 @@ class MessageSession(SerialConversation):
     def _say(self, message: Json) -> None:
         self._outlet.say(in_microseconds(message) if self._has_microseconds else message)
 
-    def _follow(self, place: Place, channel: MessageChannel, options: SubscriptionOptions) -> None:
+    def _follow(self, place: SubscriptionId, channel: MessageChannel, options: SubscriptionOptions) -> None:
         if self._backend.rules is not None:
             decimals = decimals_in(self._backend.reads.state)
             channel = converted(channel, partial(with_decimals, decimals=decimals), f"{decimals} decimals")

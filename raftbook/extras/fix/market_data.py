@@ -30,7 +30,7 @@ from raftbook.queries.listings import check_listed
 from raftbook.serving.server.formats.frames import Encoding
 from raftbook.serving.server.formats.problems import problem_of, unexpected
 from raftbook.serving.service.caller import Caller
-from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, Place, SubscriptionOptions
+from raftbook.serving.service.exchange_service import NOT_AUTHENTICATED, Client, SubscriptionId, SubscriptionOptions
 from raftbook.serving.service.feeds.outlet import Outlet
 from raftbook.serving.service.on_node import NodeExchangeService
 
@@ -193,10 +193,10 @@ class MarketData:
             reason = UNKNOWN_ID if wish is Wish.END else OTHER_REASON
             self.reject(Reject(message.whole(tags.MSG_SEQ_NUM), message.kind, None, reason, str(error)))
 
-    def _places_of(self, request: Place) -> list[Place]:
+    def _places_of(self, request: SubscriptionId) -> list[SubscriptionId]:
         return [place for place in self._channel.subscriptions if place[:-1] == request]
 
-    def _check_unused(self, request: Place) -> None:
+    def _check_unused(self, request: SubscriptionId) -> None:
         if self._places_of(request):
             raise NotServedError(Obstacle.ID_IN_USE, f"a subscription has the id {request[-1]}; use another id")
 
@@ -207,7 +207,7 @@ class MarketData:
         except ProblemError as problem:
             raise NotServedError(Obstacle.UNKNOWN_SYMBOL, problem.detail) from None
 
-    def _subscribe(self, request: Place, channels: Sequence[BookChannel | StatusChannel]) -> None:
+    def _subscribe(self, request: SubscriptionId, channels: Sequence[BookChannel | StatusChannel]) -> None:
         """Subscribes to all channels, or to none if they would exceed the limit."""
         try:
             self._channel.check_room(len(self._channel.subscriptions) + len(channels) - 1)
@@ -219,7 +219,7 @@ class MarketData:
         for channel in channels:
             self._channel.follow((*request, channel.symbol), channel, _OPTIONS)
 
-    def _unsubscribe(self, request: Place) -> None:
+    def _unsubscribe(self, request: SubscriptionId) -> None:
         places = self._places_of(request)
         if not places:
             raise NotServedError(None, f"no subscription has the id {request[-1]}")

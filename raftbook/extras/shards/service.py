@@ -24,7 +24,7 @@ from raftbook.serving.service.exchange_service import (
     Client,
     CommandChannel,
     ExchangeService,
-    Place,
+    SubscriptionId,
     SubscriptionOptions,
 )
 from raftbook.serving.service.request import CommandRequest
@@ -87,10 +87,10 @@ class ShardChannel(ForwardingChannel):
             request.problem = problem_from(routed.shards[0], error)
         self._answer_soon(request)
 
-    def place_of(self, channel: Channel) -> Place:
+    def place_of(self, channel: Channel) -> SubscriptionId:
         return channel.key
 
-    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
+    def _subscribe(self, place: SubscriptionId, channel: Channel, options: SubscriptionOptions) -> None:
         if isinstance(channel, AccountBalances | AccountPositions):
             name = channel.names()["channel"]
             detail = f"each shard has {name} of its own; subscribe at a node of the shard, or read GET /v1/{name}"
@@ -116,7 +116,7 @@ class ShardChannel(ForwardingChannel):
         feed.notify_staleness(partial(self._tell_staleness, symbol))
         self.forward(place, upstream, feed, options)
 
-    def _before_message(self, place: Place) -> None:
+    def _before_message(self, place: SubscriptionId) -> None:
         if self._stale_symbols:
             self._tell_staleness(place[-1])
 

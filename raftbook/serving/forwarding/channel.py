@@ -23,7 +23,7 @@ from raftbook.serving.service.exchange_service import (
     Client,
     CommandChannel,
     ExchangeService,
-    Place,
+    SubscriptionId,
     SubscriptionOptions,
 )
 from raftbook.serving.service.request import SUBMISSION_WAIT_S, CommandRequest, refused
@@ -46,7 +46,7 @@ class ForwardingChannel(CommandChannel):
         """The waiting requests, each with the `steady_ns` of its arrival."""
         self._outstanding = 0
         self._answered: list[CommandRequest] = []
-        self._feeds: dict[Place, tuple[Feed, asyncio.Task[None]]] = {}
+        self._feeds: dict[SubscriptionId, tuple[Feed, asyncio.Task[None]]] = {}
 
     def _keep(self, task: asyncio.Task[None]) -> None:
         self._tasks.add(task)
@@ -149,14 +149,16 @@ class ForwardingChannel(CommandChannel):
     # Forwarding the connection's subscriptions.
 
     @property
-    def subscriptions(self) -> Collection[Place]:
+    def subscriptions(self) -> Collection[SubscriptionId]:
         return self._feeds
 
-    def forward(self, place: Place, upstream: Upstream, feed: Feed, options: SubscriptionOptions) -> None:
+    def forward(self, place: SubscriptionId, upstream: Upstream, feed: Feed, options: SubscriptionOptions) -> None:
         """Passes the messages of this feed on to the client."""
         self._feeds[place] = feed, asyncio.create_task(self._follow(place, upstream, feed, options), name="feed")
 
-    async def _follow(self, place: Place, upstream: Upstream, feed: Feed, options: SubscriptionOptions) -> None:
+    async def _follow(
+        self, place: SubscriptionId, upstream: Upstream, feed: Feed, options: SubscriptionOptions
+    ) -> None:
         try:
             async for message in feed:
                 self._before_message(place)
@@ -165,10 +167,10 @@ class ForwardingChannel(CommandChannel):
             del self._feeds[place]
             options.fail(upstream.problem(error) if isinstance(error, RaftbookError) else error)
 
-    def _before_message(self, place: Place) -> None:
+    def _before_message(self, place: SubscriptionId) -> None:
         """Runs before each forwarded message of a feed."""
 
-    def unsubscribe(self, place: Place) -> int | None:
+    def unsubscribe(self, place: SubscriptionId) -> int | None:
         if place not in self._feeds:
             return None
         feed, task = self._feeds.pop(place)

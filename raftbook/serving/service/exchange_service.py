@@ -30,7 +30,7 @@ _log = structlog.get_logger()
 NOT_AUTHENTICATED: Final = 4001
 """The close code for a connection that has no valid key."""
 
-Place = tuple[str, ...]
+SubscriptionId = tuple[str, ...]
 """The key that identifies a subscription within its connection. No two subscriptions there have the same key."""
 
 
@@ -257,7 +257,7 @@ class CommandChannel(ABC):
 
     @property
     @abstractmethod
-    def subscriptions(self) -> Collection[Place]: ...
+    def subscriptions(self) -> Collection[SubscriptionId]: ...
 
     @abstractmethod
     def command_of(self, op: str, fields: Mapping[str, object]) -> object:
@@ -271,19 +271,19 @@ class CommandChannel(ABC):
         """Returns the warnings that are found after the execution. See report_warnings.py."""
         return {}
 
-    def after_catch_up(self, _place: Place, then: Callable[[], None], /) -> None:
+    def after_catch_up(self, _place: SubscriptionId, then: Callable[[], None], /) -> None:
         """Calls `then` when the subscription has been sent all that it missed. A shard gateway calls it at once."""
         then()
 
     @abstractmethod
-    def place_of(self, channel: Channel) -> Place: ...
+    def place_of(self, channel: Channel) -> SubscriptionId: ...
 
     @abstractmethod
-    def unsubscribe(self, place: Place) -> int | None:
+    def unsubscribe(self, place: SubscriptionId) -> int | None:
         """Ends a subscription. Returns its position in the feed, or None if there was no such subscription."""
 
     @abstractmethod
-    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None: ...
+    def _subscribe(self, place: SubscriptionId, channel: Channel, options: SubscriptionOptions) -> None: ...
 
     @abstractmethod
     def _enter(self, requests: Sequence[CommandRequest]) -> None: ...

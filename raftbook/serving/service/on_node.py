@@ -36,7 +36,7 @@ from raftbook.serving.service.exchange_service import (
     Client,
     CommandChannel,
     ExchangeService,
-    Place,
+    SubscriptionId,
     SubscriptionOptions,
 )
 from raftbook.serving.service.feeds.delivery import Delivery, MessageChannel, Subscription
@@ -333,7 +333,7 @@ class NodeChannel(CommandChannel):
         self._service = service
         self._node_service = node_service
         self._batcher = CommandBatcher(node_service, service.stamping, caller, client.answer)
-        self._subscriptions: dict[Place, Subscription] = {}
+        self._subscriptions: dict[SubscriptionId, Subscription] = {}
 
     # Decoding and submitting the connection's commands.
 
@@ -415,19 +415,19 @@ class NodeChannel(CommandChannel):
     # Subscribing the connection to this node's feeds.
 
     @property
-    def subscriptions(self) -> Mapping[Place, Subscription]:
+    def subscriptions(self) -> Mapping[SubscriptionId, Subscription]:
         return self._subscriptions
 
-    def after_catch_up(self, place: Place, then: Callable[[], None], /) -> None:
+    def after_catch_up(self, place: SubscriptionId, then: Callable[[], None], /) -> None:
         if place in self._subscriptions:
             self._subscriptions[place].after_catch_up(then)
         else:
             then()
 
-    def place_of(self, channel: Channel) -> Place:
+    def place_of(self, channel: Channel) -> SubscriptionId:
         return channel.key[:2]
 
-    def _subscribe(self, place: Place, channel: Channel, options: SubscriptionOptions) -> None:
+    def _subscribe(self, place: SubscriptionId, channel: Channel, options: SubscriptionOptions) -> None:
         def fail(problem: Exception) -> None:
             self.unsubscribe(place)
             options.fail(problem)
@@ -445,7 +445,9 @@ class NodeChannel(CommandChannel):
             channel = channel._replace(blocks=lambda: node_service.state.blocks)
         self.follow(place, channel, options._replace(fail=fail))
 
-    def follow(self, place: Place, channel: MarketChannel | MessageChannel, options: SubscriptionOptions) -> None:
+    def follow(
+        self, place: SubscriptionId, channel: MarketChannel | MessageChannel, options: SubscriptionOptions
+    ) -> None:
         """Subscribes without the checks of `subscribe`. Use it for public channels, or after checking the caller."""
         self.unsubscribe(place)
         outlet, tell_stale = self.client.outlet, self.client.tell_stale
@@ -469,7 +471,7 @@ class NodeChannel(CommandChannel):
         if _TAPE in self._subscriptions:
             self._service.delivery.hurry(self.caller.name, HURRY_S)
 
-    def unsubscribe(self, place: Place) -> int | None:
+    def unsubscribe(self, place: SubscriptionId) -> int | None:
         subscription = self._subscriptions.pop(place, None)
         if subscription is None:
             return None

@@ -43,7 +43,7 @@ from raftbook.serving.service.exchange_service import (
     NOT_AUTHENTICATED,
     Client,
     ExchangeService,
-    Place,
+    SubscriptionId,
     SubscriptionOptions,
 )
 from raftbook.serving.service.http_callers import caller_of
@@ -110,7 +110,7 @@ class _Session(SerialConversation):
             BinaryOrderEntry(self._outlet, partial(_decimals, stream.exchange_service, caller)) if is_binary else None
         )
         self._stream = stream
-        self._subscribed: tuple[object, Place] | None = None
+        self._subscribed: tuple[object, SubscriptionId] | None = None
         """The `request_id` and the subscription of the latest `subscribe`.
 
         It is cleared by a `ping` with the same id, whose pong waits until that subscription has caught up.
