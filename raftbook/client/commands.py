@@ -536,7 +536,7 @@ class Commands(Connected):
         With `account` and without fees, the account pays the usual fees again. Otherwise give both fees.
         """
         if (maker_fee is None) != (taker_fee is None):
-            raise ValueError("give both maker_fee and taker_fee")
+            raise ValueError("one fee is missing; give both maker_fee and taker_fee")
         fees = {} if maker_fee is None else {"maker_fee": maker_fee, "taker_fee": taker_fee}
         return await self.submit({"op": "set_fees", **texts(symbol=symbol), **account_field(account), **fees})
 
@@ -630,7 +630,7 @@ def _result(question: str, winner: str | None, winners: Sequence[str] | None, vo
             raise ValueError("winners must be a list of answers, without winner and void")
         return {**texts(question=question), "winners": list(winners)}
     if (winner is not None) == void:
-        raise ValueError("give either winner or void=True")
+        raise ValueError("the result is missing or given twice; give either winner or void=True")
     return {**texts(question=question), **({"void": True} if void else texts(winner=winner))}
 
 

@@ -72,7 +72,9 @@ class Subscription:
             if self._ended_by is not None:
                 raise self._ended_by
             if self._waiter is not None and not self._waiter.done():
-                raise ConcurrencyError("another task is already reading this feed")
+                raise ConcurrencyError(
+                    "another task is already reading this feed; read it in one task, or open a feed for each"
+                )
             self._waiter = self.connection.owning_loop.loop.create_future()
             await self._waiter
         return self._unread.popleft()[0]

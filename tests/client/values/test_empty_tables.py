@@ -1,6 +1,7 @@
 """The data frame of a table without rows."""
 
 import inspect
+from typing import get_origin
 
 import pytest
 
@@ -11,7 +12,7 @@ pytestmark = pytest.mark.wide
 READS = [
     name
     for name, method in inspect.getmembers(raftbook.RaftbookClient, inspect.iscoroutinefunction)
-    if method.__annotations__["return"].startswith("Table[") and not name.startswith("_")
+    if get_origin(method.__annotations__["return"]) is raftbook.client.Table and not name.startswith("_")
 ]
 
 
