@@ -103,8 +103,7 @@ HISTORY: Final = Part(
         **whole("records.history.worker", "limits maintenance quarantine repair reports unconfirmed_tail"),
         "records.history.worker.process": "_* run_slice !_ask_for_terms",
         "records.history.store": (
-            "add add_page skip mark marks inherit conclude succeed span_of lose_block *gaps* *remains "
-            "index_of cut *remov*"
+            "add add_page skip mark marks inherit finish_* span_of lose_block *gaps* has_whole_* index_of cut *remov*"
         ),
         "records.history.head": "*_extent changing",
         "records.history.block_table": "cut *delete*",

@@ -26,7 +26,7 @@ from cli.display.errors import option_of
 from cli.display.output import OutputFormat
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import (
-    OF_NODES,
+    FIELDS_SET_BY_NODES,
     OF_TRADERS,
     AddInstrument,
     CancelOrder,
@@ -123,7 +123,7 @@ def fields_of_command(
     The command receives their values as one dict. The field declarations (vocabulary/commands.py) supply the parsers,
     and the help of fields that are not in `explanations`.
     """
-    left_out = ("not_after", *without, *OF_NODES.get(command, ()))
+    left_out = ("not_after", *without, *FIELDS_SET_BY_NODES.get(command, ()))
     fields = {field.name: field for field in fields_of(command) if field.name not in left_out}
     # Cancel and replace also accept a symbol. The node checks it, but does not write it to the log.
     if command in (CancelOrder, ReplaceOrder):

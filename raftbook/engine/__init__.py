@@ -102,7 +102,7 @@ Each file imports only files that are listed below it, except for two types that
 
 The path of a new order through the code:
 
-    apply          expires orders, skips commands that already ran, and gives the others their log time
+    execute        expires orders, skips commands that already ran, and gives the others their log time
     new_order      a client order id that is known? refused before? too late? the symbol? the trading status?
     judge_new_order         decimals to integer units, tick, lot, 64-bit range, limits, post_only
     arrive         trades with the best price first, the longest waiting first; rests or cancels the remainder

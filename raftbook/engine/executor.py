@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Executes the entries of the log. This is the only entry point for changing an exchange.
+"""Executes the entries of the log. A node changes its exchange only in this way.
 
 `Exchange.execute` takes the next entry of the ordered log, and returns the result of each of its submissions. It is a
 pure function of the log: two exchanges that have applied the same entries are equal. It raises an exception only if an
@@ -225,6 +225,7 @@ class Executor(StateReads):
         self._is_divisible = False
         self._is_cut = False
         self._owes_command = False
+        """Whether the next command is the entry's first, which runs even if the timers have used up the work limit."""
 
     def _choose_rules(self) -> None:
         registry = self.registry
@@ -234,16 +235,34 @@ class Executor(StateReads):
         else:
             registry.level5, registry.most_looks = None, MAX_INTEGER
 
-    def apply(self, log_index: SupportsIndex, entry: Entry) -> list[Execution]:
-        """Execute the entry's submissions in order and return the result of each.
+    def execute(self, log_index: int, raw_entry: bytes) -> EntryResult:
+        """Execute the submissions of an entry in the log's binary form, in order. An invalid entry executes nothing.
 
         `log_index` must be higher than that of every earlier entry. Log time never runs backwards: it becomes the
         entry's timestamp (nanoseconds), unless the current log time is later.
 
         Each origin numbers its submissions from 1. A submission is executed only if it has its origin's next number, so
         a repeated submission is skipped. A run (consecutive submissions of one origin) that starts beyond the next
-        number is skipped too, with a RuntimeWarning. In a cluster, the log repeats that run after the missing
-        submission. Outside a cluster, such a gap is a numbering mistake.
+        number is skipped too. In a cluster, the log repeats that run after the missing submission.
+
+        Raises LevelUnknownError at a command that raises the feature level beyond what this release knows. The exchange
+        can then execute nothing more: a newer release has to repeat this entry from the state before it.
+        """
+        entry = read_entry(raw_entry)
+        if entry is None:
+            return EntryResult(log_index, self.time)
+        self._begin(log_index, entry.timestamp, entry.is_divisible)
+        for run in entry.runs:
+            executed: i64 = self.watermarks.get(run.origin, 0)
+            first_new = executed + 1 - run.first_sequence
+            if 0 <= first_new < len(run.ends):
+                self._end_run(run.origin, executed, self._execute_commands(raw_entry, run, first_new))
+        return self._conclude()
+
+    def apply(self, log_index: SupportsIndex, entry: Entry) -> list[Execution]:
+        """Execute an Entry object by the rules of `execute`, and return the result of each submission.
+
+        A run that is skipped for a gap causes a RuntimeWarning: outside a cluster, a gap is a numbering mistake.
         """
         return list(self.execute_entry(log_index, entry))
 
@@ -260,7 +279,7 @@ class Executor(StateReads):
             if 0 <= first_new < len(run.commands):
                 count = 0
                 for command in run.commands[first_new:]:
-                    if self._must_cut():
+                    if self._cut_if_spent():
                         break
                     self.writer.end_command(self._execute_logged(command, count))
                     count += 1
@@ -284,23 +303,6 @@ class Executor(StateReads):
                 )
                 warn(message, RuntimeWarning, stacklevel=1)
 
-    def execute(self, log_index: int, raw_entry: bytes) -> EntryResult:
-        """As `execute_entry`, for an entry in the log's binary form. An invalid entry executes nothing.
-
-        Raises LevelUnknownError at a command that raises the feature level beyond what this release knows. The exchange
-        can then execute nothing more: a newer release has to repeat this entry from the state before it.
-        """
-        entry = read_entry(raw_entry)
-        if entry is None:
-            return EntryResult(log_index, self.time)
-        self._begin(log_index, entry.timestamp, entry.is_divisible)
-        for run in entry.runs:
-            executed: i64 = self.watermarks.get(run.origin, 0)
-            first_new = executed + 1 - run.first_sequence
-            if 0 <= first_new < len(run.ends):
-                self._end_run(run.origin, executed, self._execute_commands(raw_entry, run, first_new))
-        return self._conclude()
-
     def _begin(self, log_index: i64, timestamp: i64, is_divisible: bool) -> None:
         self.writer.begin(log_index, timestamp)
         self.catalog.begin_entry()
@@ -310,8 +312,8 @@ class Executor(StateReads):
         if self._expire():
             self._end_without_command()
 
-    def _must_cut(self) -> bool:
-        """Whether the entry has used up its work limit, so that its remaining commands must be skipped."""
+    def _cut_if_spent(self) -> bool:
+        """Call before each command. Cuts the entry if its work limit is used up, and returns whether it is cut."""
         if self._owes_command:
             self._owes_command = False
         elif self._is_divisible and (
@@ -398,7 +400,7 @@ class Executor(StateReads):
         writer = self.writer
         at: i64 = run.ends[first - 1] if first else run.begin
         for end in run.ends[first:]:
-            if self._must_cut():
+            if self._cut_if_spent():
                 break
             begin = at + HEAD_SIZES[raw[at]]
             at = end
@@ -418,7 +420,7 @@ class Executor(StateReads):
             assert isinstance(command, Malformed), f"a valid command was refused: {command}"
             self._execute_malformed(command)
             return None
-        return self._execute(number)
+        return self._dispatch(number)
 
     def _execute_logged(self, command: LoggedCommand, position: i64) -> Order | bytes | None:
         if isinstance(command, Stamped):
@@ -439,9 +441,9 @@ class Executor(StateReads):
             self._execute_malformed(command)
             return None
         raw = encode_command(command)
-        return self._execute(self.request.read(raw, 0, len(raw), command))
+        return self._dispatch(self.request.read(raw, 0, len(raw), command))
 
-    def _execute(self, number: i64) -> Order | bytes | None:
+    def _dispatch(self, number: i64) -> Order | bytes | None:
         request = self.request
         if number == NEW_ORDER:
             return new_order(self, request)

@@ -496,7 +496,7 @@ def _read_nested(name: str, kind: Nested, value: object, feature_level: int) -> 
 
 def fault_of_leg(leg: Leg) -> tuple[str, str] | None:
     """Returns a field that does not fit the leg's `op`, and the reason. Returns None for a valid leg."""
-    needed, allowed = _FIELDS_OF_LEGS[leg.op]
+    needed, allowed = FIELDS_OF_LEGS[leg.op]
     for name, value in zip(Leg._fields[2:], leg[2:], strict=True):
         if name in needed if value is None else name not in needed and name not in allowed:
             if name == "to_account" and leg.op <= LegType.TRANSFER:
@@ -515,7 +515,7 @@ def _plain_leg_fields() -> tuple[Field, ...]:
     return op._replace(kind=Word(TransferType)), account, *required, to_account
 
 
-_FIELDS_OF_LEGS: Final[dict[LegType, tuple[list[str], list[str]]]] = {
+FIELDS_OF_LEGS: Final[dict[LegType, tuple[list[str], list[str]]]] = {
     LegType.DEPOSIT: (["asset", "amount"], []),
     LegType.WITHDRAW: (["asset", "amount"], []),
     LegType.TRANSFER: (["asset", "amount", "to_account"], []),

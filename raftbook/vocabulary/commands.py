@@ -909,7 +909,7 @@ In the shortest form, `not_after` is the last field.
 """
 
 
-OF_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
+FIELDS_SET_BY_NODES: Final[dict[type[Command], tuple[str, ...]]] = {
     AddNode: ("signing_key",),
     CorrectTrade: tuple(name for name in CorrectTrade._fields[4:] if name != "allow_debt"),
     **{kind: kind._fields[kind._fields.index("searched_index") :] for kind in OF_MONEY},

@@ -9,12 +9,12 @@ from raftbook.client.live.feed import Feed
 from raftbook.client.live.feed_streams import FeedPool, FeedStreams
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.session import Session
 from raftbook.client.transport import health
 from raftbook.client.transport.authentication import Authenticator
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.stream_connection import StreamEndedError, Streams, problem_of_message
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
+from tests.support.bare_session import bare_session
 
 PATIENCE_S = 5.0
 SNAPSHOT = {"channel": "book", "type": "snapshot", "symbol": "A", "sequence": 5}
@@ -101,7 +101,7 @@ async def test_a_session_can_send_a_command_in_the_middle_of_a_burst_of_reports(
         if breaks:
             raise StreamEndedError("gone")
 
-    async with Session(ScriptedStreams(connection, Connection())) as session:
+    async with bare_session(ScriptedStreams(connection, Connection())) as session:
         answers = [session.send({"op": "new", "client_order_id": f"a{number}"}) for number in range(200)]
         await connection.has_sent.wait()
         connection.send_all = send_all
@@ -115,7 +115,7 @@ async def test_a_session_can_send_a_command_in_the_middle_of_a_burst_of_reports(
 
 async def test_a_report_that_races_with_its_cancellation_does_not_end_the_session():
     connection = Connection()
-    async with Session(ScriptedStreams(connection)) as session:
+    async with bare_session(ScriptedStreams(connection)) as session:
         canceled = session.send({"op": "new", "client_order_id": "a"})
         await connection.has_sent.wait()
         connection.incoming.put_nowait(report(1))
@@ -128,7 +128,7 @@ async def test_a_report_that_races_with_its_cancellation_does_not_end_the_sessio
 
 async def test_an_unserializable_command_fails_immediately_and_affects_no_other():
     connection = Connection(report(1))
-    async with Session(ScriptedStreams(connection)) as session:
+    async with bare_session(ScriptedStreams(connection)) as session:
         with pytest.raises(InvalidCommandError, match="cannot be written as JSON"):
             session.send({"op": "new", "client_order_id": "a", "quantity": object()})
         connection.incoming.put_nowait(report(1))
@@ -143,7 +143,7 @@ async def test_a_session_fails_over_from_a_hung_node_if_resending_is_safe(op, no
     monkeypatch.setattr(health, "is_ready", lambda *_: asyncio.sleep(0, True))
     streams = ScriptedStreams(first := Connection(), second := Connection())
     streams.nodes = Nodes(["http://n1", "http://n2"][:nodes])
-    async with Session(streams, cancel_on_disconnect=account) as session:
+    async with bare_session(streams, cancel_on_disconnect=account) as session:
         answer = session.send({"op": op, "client_order_id": "a"})
         await asyncio.sleep(3.2)
         assert not second.sent
@@ -154,14 +154,14 @@ async def test_a_session_fails_over_from_a_hung_node_if_resending_is_safe(op, no
 
 
 async def test_a_command_with_a_nan_timeout_fails_instead_of_hanging():
-    async with asyncio.timeout(1), Session(ScriptedStreams(Connection())) as session:
+    async with asyncio.timeout(1), bare_session(ScriptedStreams(Connection())) as session:
         with pytest.raises((OutcomeUnknownError, UnreachableError)):
             await session.send({"op": "new"}, wait_s=float("nan"))
 
 
 async def test_each_command_ends_at_its_own_deadline():
     clock, waits_s, ended = asyncio.get_running_loop().time, (0.3, 0.1, 0.4, 0.2), []
-    async with Session(ScriptedStreams(Connection())) as session:
+    async with bare_session(ScriptedStreams(Connection())) as session:
         began_at = clock()
         for wait_s in waits_s:
             answer = session.send({"op": "new"}, wait_s=wait_s)
@@ -173,7 +173,7 @@ async def test_each_command_ends_at_its_own_deadline():
 
 async def test_a_misspelt_operation_fails_without_affecting_other_commands():
     connection = Connection()
-    async with Session(ScriptedStreams(connection)) as session:
+    async with bare_session(ScriptedStreams(connection)) as session:
         order, misspelt = session.send({"op": "new", "client_order_id": "a"}), session.send({"op": "nwe"})
         await connection.has_sent.wait()
         connection.incoming.put_nowait({"type": "error", "code": "malformed", "detail": "op", "request_id": 2})
@@ -186,7 +186,7 @@ async def test_a_misspelt_operation_fails_without_affecting_other_commands():
 
 async def test_an_internal_client_error_fails_all_commands_and_is_raised():
     connection = Connection()
-    session = await Session(ScriptedStreams(connection)).__aenter__()
+    session = await bare_session(ScriptedStreams(connection)).__aenter__()
     answer = session.send({"op": "new", "client_order_id": "a"})
     await connection.has_sent.wait()
     connection.incoming.put_nowait(ZeroDivisionError("a fault"))
@@ -202,14 +202,14 @@ async def test_an_internal_client_error_fails_all_commands_and_is_raised():
 async def test_a_session_reconnects_after_a_transient_refusal(refusal):
     first, second = Connection(StreamEndedError("gone")), Connection(report(1))
     limited = ProblemError(*refusal, "later", retry_after_s=0.01)
-    async with Session(ScriptedStreams(first, limited, second)) as session:
+    async with bare_session(ScriptedStreams(first, limited, second)) as session:
         assert (await session.send({"op": "new", "client_order_id": "a"}))["status"] == "accepted"
 
 
 async def test_a_command_refused_as_busy_is_resent_only_once_if_the_connection_also_drops():
     busy = {"request_id": 1, "error": {"code": "busy", "detail": "later"}}
     first, second = Connection(busy, StreamEndedError("gone")), Connection()
-    async with Session(ScriptedStreams(first, second)) as session:
+    async with bare_session(ScriptedStreams(first, second)) as session:
         session.send({"op": "cancel_all", "account": "alice"})
         await asyncio.sleep(1)
         second.incoming.put_nowait(report(1))
@@ -218,7 +218,7 @@ async def test_a_command_refused_as_busy_is_resent_only_once_if_the_connection_a
 
 async def test_a_session_whose_client_is_closed_ends():
     ended = StreamEndedError("this client is closed")
-    async with Session(ScriptedStreams(Connection(StreamEndedError("gone")), ended)) as session:
+    async with bare_session(ScriptedStreams(Connection(StreamEndedError("gone")), ended)) as session:
         while not session.has_ended:  # noqa: ASYNC110 (bounded by in_time)
             await asyncio.sleep(0.001)
         with pytest.raises(UnreachableError, match="client is closed"):

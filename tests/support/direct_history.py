@@ -13,7 +13,7 @@ from raftbook.records.history.store import Store
 
 
 def answered(store: Store, question):
-    with contextlib.closing(store.connect()) as reader:
+    with contextlib.closing(store.open_reader()) as reader:
         return answer_of(reader, question)
 
 

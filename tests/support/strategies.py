@@ -18,8 +18,8 @@ from raftbook.engine import (
 )
 from raftbook.vocabulary import RawRun, encode_command
 from raftbook.vocabulary.commands import (
+    FIELDS_SET_BY_NODES,
     NO_QUANTITY,
-    OF_NODES,
     TABLE,
     TAIL,
     AddAsset,
@@ -294,7 +294,7 @@ of_adjustments: st.SearchStrategy[Command] = st.one_of(
         titles,
         not_after,
         st.none() | symbols,
-        *[st.none()] * len(OF_NODES[CorrectTrade]),
+        *[st.none()] * len(FIELDS_SET_BY_NODES[CorrectTrade]),
         allow_debt,
     ),
     built(CorrectSettlement, symbols, any_numbers, titles, not_after, allow_debt),

@@ -22,7 +22,7 @@ from msgspec import NODEFAULT, Meta, Struct
 from raftbook.cluster.config import cluster as config
 from raftbook.cluster.config.cluster import Config
 from raftbook.formats.json.forms import HAVE_DEFAULTS
-from raftbook.vocabulary.commands import OF_NODES, Deposit, SetSchedule
+from raftbook.vocabulary.commands import FIELDS_SET_BY_NODES, Deposit, SetSchedule
 from raftbook.vocabulary.fields import Amount, Word, expected, fields_of
 from raftbook.vocabulary.types import MAX_INTEGER
 
@@ -56,7 +56,7 @@ def keys_of(kind: type) -> list[str]:
     return [_key(kind, field.name) for field in fields_of(kind) if field.name not in _NOT_IN_FILES]
 
 
-_NOT_IN_FILES: Final = ("not_after", "reference", "offsets", *OF_NODES[Deposit])
+_NOT_IN_FILES: Final = ("not_after", "reference", "offsets", *FIELDS_SET_BY_NODES[Deposit])
 
 
 def _key(command: type, field: str) -> str:

@@ -16,7 +16,7 @@ from raftbook.client.live.feed import Feed
 from raftbook.client.live.local_book import Level, LiveBook, Top, same_as
 from raftbook.client.policy.failures import UnusableError
 from raftbook.client.sending.sender import DEFAULT_WAIT_S
-from raftbook.client.sending.session import Session, driver_of
+from raftbook.client.sending.session import Session, checked_ahead, driver_of
 from raftbook.client.values.arguments import CommandLike, seconds
 from raftbook.errors import OutcomeUnknownError
 lazy from raftbook.client.values.documents import BookOrder, FeedMessage, Indication, Report, TradingStatusName
@@ -177,7 +177,7 @@ class SyncSession(Blocking[Session]):
             self._sent_at = time.monotonic()
 
     def _send(self, command: CommandLike, wait_s: float, *, is_burst: bool) -> Future[Report]:
-        if is_burst and (document := self._original._checked_ahead(command, len(self._sent_ahead) + 1)):  # noqa: SLF001 (not for users)
+        if is_burst and (document := checked_ahead(self._original, command, len(self._sent_ahead) + 1)):
             future = self._runner.start(self._original.submit(document, wait_s=seconds(wait_s=wait_s)))
             self._sent_ahead.add(future)
             future.add_done_callback(self._sent_ahead.discard)

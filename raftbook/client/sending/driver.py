@@ -139,25 +139,27 @@ class Driver:
             staying.callback(self._pending.give_back, numbering := self._pending.take_numbering(os.getpid()))
             self._staying = staying.pop_all()
         self._sender = Sender(context_of(self.http, self._nodes), numbering, self._done)
-        self.url, self._is_closing = stream.url, False
+        self.url = stream.url
+        self._is_closing = False
         self._use(stream)
         self.task = asyncio.create_task(self._run(), name="order entry")
 
-    async def close(self, kind: object) -> None:
-        """Ends all commands and the connection. `kind` is the class of the exception that has caused this, or None."""
-        self._is_closing, tasks = True, [self.task, *self._fetching]
+    async def close(self, exception_type: type[BaseException] | None) -> None:
+        """Ends all commands and the connection. `exception_type` is that of the exception that caused this, if any."""
+        self._is_closing = True
+        tasks = [self.task, *self._fetching]
         for task in tasks:
             task.cancel()
         try:
             await asyncio.wait(tasks)
         finally:
-            self._abandon_commands(kind)
+            self._abandon_commands(exception_type)
             self._tap = self.connection.stream.intercept = None  # The driver is in a cycle, which must not keep these.
             await self.connection.stream.close()  # The task has not closed it if it was canceled before it started.
 
-    def check_fault(self, kind: object) -> None:
+    def check_fault(self, exception_type: type[BaseException] | None) -> None:
         """Raises the error of the closed driver's task, unless an OutcomeUnknownError already names it."""
-        if not self.task.cancelled() and (fault := self.task.exception()) and kind is not OutcomeUnknownError:
+        if not self.task.cancelled() and (fault := self.task.exception()) and exception_type is not OutcomeUnknownError:
             raise fault
 
     def release(self) -> None:
@@ -166,14 +168,14 @@ class Driver:
             self._leader.doubt()
         self._staying.close()
 
-    def _abandon_commands(self, kind: object) -> None:
+    def _abandon_commands(self, exception_type: type[BaseException] | None) -> None:
         self._set_timer(inf)
         if self.unanswered:
             self._leader.doubt()
         for command in list(self.unanswered.values()):
             may_be_taken = command.is_in_doubt or command.report is not None
-            if may_be_taken and isinstance(kind, type) and issubclass(kind, Exception):
-                self._give_up(command, UnreachableError(f"the session was left with {kind.__name__}"))
+            if may_be_taken and exception_type is not None and issubclass(exception_type, Exception):
+                self._give_up(command, UnreachableError(f"the session was left with {exception_type.__name__}"))
             # Cancel even a future that has just failed, so that asyncio does not log its error as never retrieved.
             command.future.cancel()
             self._forget(command.future)
@@ -245,7 +247,8 @@ class Driver:
                 try:
                     await self._converse()
                 finally:
-                    self.url, stream.intercept, was_crowded = None, None, stream.url in self.http.crowded
+                    self.url = stream.intercept = None
+                    was_crowded = stream.url in self.http.crowded
                     await stream.close()
                 self._failed_nodes += self._sender.leaving is not None
                 self._sender.leave(UnreachableError(str(self._problem)))
@@ -308,9 +311,11 @@ class Driver:
 
     async def _converse(self) -> None:
         """Sends and receives until the connection breaks or the driver leaves the node."""
-        connection, earlier = self.connection, self._problem
+        connection = self.connection
+        problem_before_guard = self._problem
         self._sender.arrive(url := connection.stream.url)
-        self.url, self._stalled_at = url, None
+        self.url = url
+        self._stalled_at = None
         if self.guard is not None:
             try:
                 await self.guard.request(connection.stream, self._explain)
@@ -318,7 +323,8 @@ class Driver:
                 self._problem = str(error) or self._problem
                 self._abort()
                 return
-        self._problem, self._hangs = earlier, self._nodes.hangs[url]
+        self._problem = problem_before_guard
+        self._hangs = self._nodes.hangs[url]
         sending, receiving = tasks = asyncio.create_task(self._send_all()), asyncio.create_task(connection.run())
         try:
             await asyncio.wait((sending, receiving, connection.left), return_when=asyncio.FIRST_COMPLETED)

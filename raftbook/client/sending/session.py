@@ -12,7 +12,6 @@ order. Its driver does that (SENDING.md).
 import asyncio
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
 from typing import Final, Self
 
 from raftbook.client.policy.loops import OwningLoop
@@ -28,7 +27,6 @@ lazy from raftbook.client.values.documents import Report
 
 MAX_OUTSTANDING: Final = 500
 """The default limit of a session's unanswered commands. Nodes accept up to 1,000 for each connection."""
-_NOTHING: Final = partial(asyncio.sleep, 0)
 
 
 class Session:
@@ -45,20 +43,16 @@ class Session:
         *,
         max_outstanding: int = MAX_OUTSTANDING,
         cancel_on_disconnect: str | bool | None = None,
-        leader: LeaderPreference | None = None,
-        choose_node: Callable[[], Awaitable[None]] = _NOTHING,
-        pending: PendingCommands | None = None,
-        own: OwnAccount | None = None,
-        learn_account: Callable[[], Awaitable[str | None]] = _NOTHING,
+        leader: LeaderPreference,
+        choose_node: Callable[[], Awaitable[None]],
+        pending: PendingCommands,
+        own: OwnAccount,
+        learn_account: Callable[[], Awaitable[str | None]],
     ) -> None:
         """Creates a session that connects when its `async with` block begins, after `choose_node`."""
         self._streams, self._choose_node, self._learn_account = streams, choose_node, learn_account
         self._max_outstanding, self._cancel_on_disconnect = max_outstanding, cancel_on_disconnect
-        leader, pending = (
-            leader or LeaderPreference(streams.http, streams.nodes),
-            pending or PendingCommands(streams.http),
-        )
-        self._driver = Driver(streams, leader, pending, own or OwnAccount(), learn_account, self._admit_soon)
+        self._driver = Driver(streams, leader, pending, own, learn_account, self._admit_soon)
         self._waiting: OrderedDict[asyncio.Future[Report], tuple[CommandLike, float]] = OrderedDict()
         """The calls of `submit` that wait for room, oldest first, each with its command and `wait_s`."""
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -80,17 +74,17 @@ class Session:
         self._is_closed = False
         return self
 
-    async def __aexit__(self, kind: object, *_: object) -> None:
+    async def __aexit__(self, exception_type: type[BaseException] | None, *_: object) -> None:
         try:
             if self._owning_loop is None or not self._owning_loop.is_gone:
-                await self._close(kind)
+                await self._close(exception_type)
         finally:
             self._driver.release()
 
-    async def _close(self, kind: object) -> None:
+    async def _close(self, exception_type: type[BaseException] | None) -> None:
         self._check_loop()
         try:
-            if kind is None:
+            if exception_type is None:
                 await self.settled()
                 # Other tasks may have sent commands during that wait. Refuse any further commands, and wait for the new
                 # ones too.
@@ -98,8 +92,8 @@ class Session:
                 await self.settled()
         finally:  # Also end the session if that wait is canceled.
             self._is_closed = True
-            await self._driver.close(kind)
-        self._driver.check_fault(kind)
+            await self._driver.close(exception_type)
+        self._driver.check_fault(exception_type)
 
     def _check_loop(self) -> None:
         if self._owning_loop is not None:
@@ -187,19 +181,6 @@ class Session:
             raise BusyError(f"{count} commands of this session have no answer yet; wait for some of them")
         return self._add(command, wait_s, self._loop.create_future())
 
-    def _checked_ahead(self, command: CommandLike, under_way: int) -> Mapping[str, object] | None:
-        """Runs the checks of `send` for a caller in another thread, and returns a copy of the command.
-
-        `under_way` is the caller's own count of unanswered commands. Returns None if that count or the session's
-        exceeds half of `max_outstanding`. The caller must then run the checks on the event loop, where the count is
-        exact.
-        """
-        if self._loop is None or 2 * max(under_way, self.outstanding + 1) > self._max_outstanding:
-            return None
-        self._check_open()
-        encoded(document := as_document(command, self._streams.http.new_id), self._streams.encoding)
-        return document
-
     def _check_open(self) -> None:
         if self._driver.failure is not None:
             raise self._driver.failure
@@ -214,3 +195,17 @@ class Session:
 def driver_of(session: Session) -> Driver:
     """Returns a session's driver, for raftbook's own code."""
     return session._driver  # noqa: SLF001 (of this module)
+
+
+def checked_ahead(session: Session, command: CommandLike, under_way: int) -> Mapping[str, object] | None:
+    """Runs the checks of `Session.send` for a caller in another thread, and returns a copy of the command.
+
+    `under_way` is the caller's own count of unanswered commands. Returns None if that count or the session's
+    exceeds half of `max_outstanding`. The caller must then run the checks on the event loop, where the count is
+    exact.
+    """
+    if session._loop is None or 2 * max(under_way, session.outstanding + 1) > session._max_outstanding:  # noqa: SLF001 (of this module)
+        return None
+    session._check_open()  # noqa: SLF001 (of this module)
+    encoded(document := as_document(command, session._streams.http.new_id), session._streams.encoding)  # noqa: SLF001 (of this module)
+    return document

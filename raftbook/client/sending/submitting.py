@@ -102,9 +102,9 @@ class Submitting:
         try:
             sender.extend(commands)
             while not sender.is_idle:
-                if not await self.send_next(
-                    sender, of_loop.calls if sender.is_call else None
-                ) and not await self.follow_next(sender):
+                calls = of_loop.calls if sender.is_call else None
+                has_worked = await self.send_next(sender, calls) or await self.follow_next(sender)
+                if not has_worked:
                     await asyncio.sleep(sender.pause_s or 0.0)
             if sender.has_copies:
                 await self.fetch_earlier_copies(commands)

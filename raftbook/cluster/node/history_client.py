@@ -32,28 +32,28 @@ from raftbook.records.history.proofs import Proof
 from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
+    AppliedEntries,
     Ask,
     Confirmed,
     Crashed,
+    EntriesReceived,
     Evidence,
     Fault,
-    Filled,
+    FileEnd,
     Footprint,
     Forget,
-    Found,
     Frames,
     FromHistory,
     JobResult,
-    Kept,
     Missing,
     Notice,
     Progress,
     Searching,
     Settings,
+    SpaceUsed,
     Supply,
     Sync,
     Synced,
-    Told,
     Unsettled,
     Witness,
     decode_from_history,
@@ -157,7 +157,7 @@ class HistoryClient:
 
         It matters while a reader keeps SQLite from moving that data into the main file (a checkpoint).
         """
-        self._found: Found | None = None
+        self._found: FileEnd | None = None
         """The history process's description of its file at startup.
 
         It is kept until the node has applied the log up to the last index in that file.
@@ -257,7 +257,9 @@ class HistoryClient:
         events = sum(result.event_count for result in results), [result.events for result in results]
         filled = sum(result.filled_count for result in results), b"".join([result.filled for result in results])
         proof = next(_proofs(results), None)
-        message = frame(Told(self._told_index, self._index, digest, *events, *filled, self._has_changes, proof))
+        message = frame(
+            AppliedEntries(self._told_index, self._index, digest, *events, *filled, self._has_changes, proof)
+        )
         self._told_index = self._index
         self._waiting.append((self._index, message))
         self._waiting_bytes += _counted_bytes(message)
@@ -279,7 +281,7 @@ class HistoryClient:
         pause_s = _AWAIT_TIME_S if time is None else _TELL_TIME_S
         self._time_timer = self._loop.call_later(pause_s, self._tell_time)
 
-    def _compare(self, found: Found) -> None:
+    def _compare(self, found: FileEnd) -> None:
         """Confirm that the history file matches this log, or send the process evidence to check it against.
 
         The file may belong to another log, such as the one from before a backup was restored.
@@ -462,7 +464,7 @@ class HistoryClient:
                 if asked and not asked.answer.done():
                     asked.has_begun = True
                     asked.timeout.reschedule(self._loop.time() + asked.patience_s)
-        elif isinstance(message, Kept):
+        elif isinstance(message, EntriesReceived):
             self._ends = 0
             while self._waiting and self._waiting[0][0] <= message.index:
                 self._waiting_bytes -= _counted_bytes(self._waiting.popleft()[1])
@@ -471,9 +473,9 @@ class HistoryClient:
             self.write_ahead_index = message.write_ahead_index
             self._is_confirmed |= message.index > 0
             self._has_asked_to_sync = False
-        elif isinstance(message, Found):
+        elif isinstance(message, FileEnd):
             self._compare(message)
-        elif isinstance(message, Filled):
+        elif isinstance(message, SpaceUsed):
             self.used_ratio, self.footprint, self.has_gaps = message.ratio, message.footprint, message.has_gaps
         elif isinstance(message, Unsettled):
             self.has_unsettled_references = message.is_unsettled

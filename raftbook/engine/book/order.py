@@ -22,7 +22,7 @@ from raftbook.engine.book.terms import (
 )
 from raftbook.engine.instrument.amounts import product_fits
 from raftbook.engine.instrument.contract import NO_EXPOSURE
-from raftbook.engine.instrument.listing import Fees, Leg
+from raftbook.engine.instrument.listing import Fees, OrderLeg
 from raftbook.vocabulary.codes import ABOVE, BELOW, BUY, INACTIVE, NONE, OCO, OPEN, SELL, UNTRIGGERED, or_none
 from raftbook.vocabulary.event_bytes import (
     FALSE,
@@ -59,9 +59,9 @@ class Order:
 
     `client_order_id` is in UTF-8. `notional` is the sum of price times quantity over the order's trades.
     `hidden_quantity` is the part of the leaves that a resting iceberg does not display. `arrival` numbers a book's
-    stops in the order in which they were queued. `entered` holds the original terms once they have changed. `text`
-    caches the fields up to `quantity`, encoded for events; call `renew_text` after changing one. `closed` caches the
-    whole encoding once the order has ended.
+    stops in the order in which they were queued. `entered` holds the original terms once they have changed. `encoded`
+    caches the CBOR of the fields up to `quantity`; call `encode_again` after changing one. `closed` caches the whole
+    encoding once the order has ended. `tail` has the optional later fields, such as a trailing stop's, or is None.
 
     If money backs the order, `fees` are its account's rates when it was accepted or last replaced. `held` is the amount
     reserved for it while it waits (settlement.py). In a contract it has an `exposure` instead, and its position holds
@@ -76,6 +76,7 @@ class Order:
         "closed",
         "display_quantity",
         "earlier",
+        "encoded",
         "entered",
         "expire_time",
         "exposure",
@@ -103,7 +104,6 @@ class Order:
         "status",
         "stop_price",
         "tail",
-        "text",
         "time_in_force",
     )
 
@@ -129,7 +129,7 @@ class Order:
             prevention = listing.self_trade_prevention
         self.self_trade_prevention = prevention
         self.tail = request.tail
-        self.text = b""
+        self.encoded = b""
         self.names_end: i64 = 0
         self.entered = terms.entered
         self.closed: bytes | None = None
@@ -154,7 +154,7 @@ class Order:
         self.earlier: Order | None = None
         self.later: Order | None = None
         # Keep this call last. Compiled, an attribute that is first set after a method call is checked at each use.
-        self.renew_text()
+        self.encode_again()
 
     @property
     def symbol(self) -> str:
@@ -187,22 +187,22 @@ class Order:
 
     def set_trailing_since(self, time: int | None) -> None:
         self.tail = tail_with(self.tail, {"trailing_since": time})
-        self.renew_text()
+        self.encode_again()
 
     def resize(self, quantity: i64, display_quantity: i64) -> None:
         """Change a live order's quantity and displayed quantity.
 
-        Always use this: it updates `later_peaks` and `text`.
+        Always use this: it updates `later_peaks` and `encoded`.
         """
         before = later_peaks(self.quantity, self.display_quantity)
         self.account.later_peaks += later_peaks(quantity, display_quantity) - before
         self.quantity = quantity
         self.display_quantity = display_quantity
-        self.renew_text()
+        self.encode_again()
 
-    def leg(self) -> Leg:
+    def leg(self) -> OrderLeg:
         assert self.fees is not None, "the order is not backed by money"
-        return Leg(self.side, self.price, self.leaves_quantity, self.fees)
+        return OrderLeg(self.side, self.price, self.leaves_quantity, self.fees)
 
     def fill(self, price: i64, quantity: i64) -> None:
         self.filled_quantity += quantity
@@ -274,8 +274,8 @@ class Order:
             self.entered = self.terms()
         return self.entered
 
-    def renew_text(self) -> None:
-        """Rebuild the cached encoding `text` from the fields."""
+    def encode_again(self) -> None:
+        """Rebuild the cached encoding `encoded` from the fields."""
         out = self.listing.scratch
         words: int = (
             self.side << 24 | self.order_type << 16 | self.time_in_force << 8 | (TRUE if self.post_only else FALSE)
@@ -293,19 +293,19 @@ class Order:
         write_i32_be(out, words)
         write_integer(out, self.price)
         write_integer(out, self.quantity)
-        self.text = out.getvalue()
+        self.encoded = out.getvalue()
 
     @property
     def names(self) -> bytes:
         """Order id, client order id and account, encoded for a trade event."""
-        return self.text[len(HEAD) : self.names_end]
+        return self.encoded[len(HEAD) : self.names_end]
 
     def write(self, out: BytesWriter) -> None:
         """Write the order to `out`, encoded as an OrderState."""
         if self.closed is not None:
             out.write(self.closed)
             return
-        out.write(self.text)
+        out.write(self.encoded)
         if self.filled_quantity == 0:
             out.append(0)
             write_integer(out, self.leaves_quantity)
@@ -442,7 +442,7 @@ class OrderList:
                 return other
         return None
 
-    def needed(self, side: i64, changed: dict[int, Leg]) -> int:
+    def needed(self, side: i64, changed: dict[int, OrderLeg]) -> int:
         """The amount that the list would hold of the asset that orders of this side pay with.
 
         `changed` maps order ids to new terms, which are used instead of those orders' current terms.
@@ -461,12 +461,12 @@ class OrderList:
         is_whole = others[0].leaves == self.listing.quantity_of_exits(entry.side, quantity, entry.fees)
         if not (is_whole and settlement.pays_in_base(entry.side)):
             share = -(-share * filled // quantity)
-        return max(needed, min(share, settlement.sure_to_bring(Leg(entry.side, entry.price, filled, entry.fees))))
+        return max(needed, min(share, settlement.sure_to_bring(OrderLeg(entry.side, entry.price, filled, entry.fees))))
 
-    def legs(self, changed: dict[int, Leg]) -> tuple[Leg | None, list[Leg]]:
-        """Returns the Leg of the entry order, or None if that is not live, and the Legs of the other live orders.
+    def legs(self, changed: dict[int, OrderLeg]) -> tuple[OrderLeg | None, list[OrderLeg]]:
+        """Returns the leg of the entry order, or None if that is not live, and the legs of the other live orders.
 
-        `changed` maps order ids to Legs that are used instead of the current ones.
+        `changed` maps order ids to OrderLegs that are used instead of the current ones.
         """
         legs = {order.order_id: order.leg() for order in self.orders} | changed
         entry = legs.pop(self.entry_id, None)

@@ -114,9 +114,9 @@ class OrderRegistry:
     the orders that expire. `accounts` has every account with live orders or money, and some idle ones. `in_books` has
     the live orders by symbol and account. New orders belong to the session `session_id`, unless that is NONE.
 
-    `looks` counts the resting orders that searches have visited in the current entry. One search ends after
-    `most_looks`, which is limited only in the dry run of an order, and at feature level 5. `level5` is set only at that
-    level.
+    `looks` counts the resting orders that searches have visited in the current entry, and 100 for each forgotten
+    refusal. One search ends after `most_looks`, which is limited only in the dry run of an order, and at feature level
+    5. `level5` is set only at that level.
     """
 
     __slots__ = (

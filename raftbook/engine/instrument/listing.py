@@ -36,7 +36,7 @@ class Fees:
 
 
 @final
-class Leg:
+class OrderLeg:
     """The terms of an order in a list that determine its hold. `price` is NONE if the order has no price."""
 
     __slots__ = ("fees", "leaves", "price", "side")
@@ -143,7 +143,7 @@ class Settlement:
         """Whether an order of this side pays its fee in the base asset."""
         return side == BUY and self.base_fee_balance is not None
 
-    def sure_to_bring(self, entry: Leg) -> int:
+    def sure_to_bring(self, entry: OrderLeg) -> int:
         """Returns the minimum amount that a list's entry order receives if its open quantity is filled, after fees.
 
         The amount is in the asset that the order receives. It may exceed 64 bits.
@@ -171,7 +171,7 @@ class Settlement:
         divisor: int = self._base_divisor
         return quantity * factor // divisor
 
-    def needed_by_list(self, side: i64, entry: Leg | None, others: list[Leg]) -> int:
+    def needed_by_list(self, side: i64, entry: OrderLeg | None, others: list[OrderLeg]) -> int:
         """Returns the amount that a list holds of `asset_of(side)`. `others` are the list's pair or its exits.
 
         If the hold of a single order exceeds 64 bits, so does the result.
@@ -186,13 +186,13 @@ class Settlement:
             return needed + self._needed_by(entry)
         return max(0, needed - self.sure_to_bring(entry))
 
-    def _needed_by(self, leg: Leg) -> int:
+    def _needed_by(self, leg: OrderLeg) -> int:
         if leg.side == BUY and leg.price == NONE:
             return 0  # A buy without a price never rests, so it holds nothing.
         needed: int = self.needed(leg.side, leg.price, leg.leaves, leg.fees)
         return _TOO_MUCH if needed == NONE else needed
 
-    def exposure(self, entry: Leg | None, others: list[Leg]) -> Exposure:
+    def exposure(self, entry: OrderLeg | None, others: list[OrderLeg]) -> Exposure:
         """Returns the exposure of an order or a list.
 
         `others` are the list's OCO pair or its exits. At most one of these can trade, so only the largest counts.
@@ -202,7 +202,7 @@ class Settlement:
             total = total.at_least(self.exposure_of(leg))
         return total if entry is None else total.plus(self.exposure_of(entry), 1)
 
-    def exposure_of(self, leg: Leg) -> Exposure:
+    def exposure_of(self, leg: OrderLeg) -> Exposure:
         """Returns the exposure of one order. Outside contracts, only the quantity counts and the cost is 0."""
         if self.contract is not None:
             return self.contract.exposure(leg.side, leg.price, leg.leaves, leg.fees.highest)
@@ -268,7 +268,7 @@ class Listing:
         self.heads = [bytes((SHORT_ARRAY | 9, kind)) + self.text for kind in range(max(_ORDER_KINDS) + 1)]
         """The first bytes of an OrderEvent of this instrument, indexed by event kind."""
         self.scratch = out
-        """A scratch buffer in which each of the instrument's orders builds its cached encoding, `Order.text`."""
+        """A scratch buffer in which each of the instrument's orders builds its cached encoding, `Order.encoded`."""
 
     def quantity_of_exits(self, side: i64, quantity: i64, fees: Fees | None) -> int:
         """The whole lots that an entry order with these terms is sure to leave for its exits, after its fee."""
@@ -276,7 +276,7 @@ class Listing:
         if settlement is None or fees is None or not settlement.pays_in_base(side):
             return quantity
         lot: int = self.lot_size
-        return settlement.quantity_of(settlement.sure_to_bring(Leg(side, NONE, quantity, fees))) // lot * lot
+        return settlement.quantity_of(settlement.sure_to_bring(OrderLeg(side, NONE, quantity, fees))) // lot * lot
 
 
 def _power_of_ten(exponent: int) -> int:

@@ -16,7 +16,7 @@ from raftbook.engine.ledger.references import (
     refuse_used,
 )
 from raftbook.engine.ledger.transfers import move, refusal_of_outflow, refusal_of_payer
-from raftbook.vocabulary.codes import HOLD_CHANGED, TRANSFERRED
+from raftbook.vocabulary.codes import HOLD_CHANGED
 from raftbook.vocabulary.command_bytes import encode_command
 from raftbook.vocabulary.commands import Capture, Hold, Release
 from raftbook.vocabulary.records import HoldRecord
@@ -107,8 +107,8 @@ def end_hold(state: State, command: Capture | Release) -> None:
         _refuse(state, command, units, record)
     else:
         changed = captured(state, record, units, keeps_rest=False)
-        terms = payment_of(record), record.account, record.asset, Number(units, record.amount.decimals)
-        state.writer.changed(TRANSFERRED, *terms, record.reference, record.to_account, False, None, None, None, True)
+        terms = payment_of(record), record.account, record.asset, (units, record.amount.decimals)
+        state.writer.transferred(*terms, record.reference, record.to_account, captured=True)
         change_hold(state, record, changed)
 
 

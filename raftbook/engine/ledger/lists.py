@@ -20,7 +20,7 @@ from raftbook.engine.ledger.holds import (
 )
 from raftbook.engine.ledger.references import DUPLICATE, NEW, accept, look_up, refuse_new, refuse_used
 from raftbook.engine.ledger.transfers import move, units_to_move
-from raftbook.vocabulary.codes import TRANSFER_LIST_DONE, TRANSFERRED
+from raftbook.vocabulary.codes import TRANSFER_LIST_DONE
 from raftbook.vocabulary.references import terms_of_list
 from raftbook.vocabulary.types import HoldStatus, LegType, Reason, TransferType
 
@@ -164,8 +164,15 @@ def _conclude(
         if step.units:
             amount = step.units, state.funds.assets[step.asset].decimals
             terms = step.op, step.account, step.asset, amount, command.reference, step.to_account
-            of_hold = (None, None) if before is None else (True, before.reference)
-            writer.changed(TRANSFERRED, *terms, is_duplicate, command.account, place + 1, len(steps), *of_hold)
+            writer.transferred(
+                *terms,
+                duplicate=is_duplicate,
+                list_account=command.account,
+                leg=place + 1,
+                leg_count=len(steps),
+                captured=None if before is None else True,
+                hold_reference=None if before is None else before.reference,
+            )
             if not is_duplicate:
                 state.references.note_use(step.asset)
         if before is not None and after is not None:

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine.instrument.amounts import Refusal
 from raftbook.engine.ledger.funds import TOO_MUCH, amount_text, units_of
 from raftbook.engine.ledger.references import DUPLICATE, NEW, accept, look_up, refuse_new, refuse_used
-from raftbook.vocabulary.codes import TRANSFERRED
 from raftbook.vocabulary.commands import Deposit, Transfer, Withdraw
 from raftbook.vocabulary.snapshot_rows import IdempotencyRecord
 from raftbook.vocabulary.types import (
@@ -50,7 +49,7 @@ def transfer(state: State, command: Deposit | Withdraw | Transfer) -> None:
             move(state, op, account, asset, units, to_account)
             accept(state, command, asked)
         moved = units, state.funds.assets[asset].decimals
-        writer.changed(TRANSFERRED, op, account, asset, moved, command.reference, to_account, not is_new)
+        writer.transferred(op, account, asset, moved, command.reference, to_account, duplicate=not is_new)
     elif is_new:
         refuse_new(state, asked, units)
     else:

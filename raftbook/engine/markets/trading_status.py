@@ -47,7 +47,7 @@ def add_instrument(state: State, command: AddInstrument) -> None:
     if book is None:
         book = state.open_book(instrument)
     else:
-        state.set_instrument(book, instrument)
+        state.catalog.set_instrument(book, instrument)
     writer.instrument_event(INSTRUMENT_ADDED, book, None)
 
 
@@ -118,7 +118,7 @@ def set_limits(state: State, command: SetLimits) -> None:
         state.refuse(instrument.reason, instrument.detail, book)
         return
     starts_to_limit = book.instrument.max_position is None and instrument.max_position is not None
-    state.set_instrument(book, instrument)
+    state.catalog.set_instrument(book, instrument)
     if starts_to_limit:
         for order in book.live_orders():
             state.writer.note_long_work()
@@ -149,7 +149,7 @@ def set_fees(state: State, command: SetFees) -> None:
         return
     maker_fee, taker_fee = fees
     if name is None:
-        state.set_instrument(book, book.instrument._replace(maker_fee=maker_fee, taker_fee=taker_fee))
+        state.catalog.set_instrument(book, book.instrument._replace(maker_fee=maker_fee, taker_fee=taker_fee))
     settlement = book.listing.settlement
     assert settlement is not None
     if name is not None:

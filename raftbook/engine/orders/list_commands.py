@@ -13,7 +13,7 @@ from librt.strings import BytesWriter
 from raftbook.engine.book.order import Order, OrderList, later_peaks
 from raftbook.engine.book.terms import OrderTerms, tail_with
 from raftbook.engine.instrument.amounts import Refusal
-from raftbook.engine.instrument.listing import Leg
+from raftbook.engine.instrument.listing import OrderLeg
 from raftbook.engine.orders.order_commands import (
     ID_STILL_LIVE,
     is_refused_again,
@@ -223,8 +223,8 @@ def _fault_of_pair(one: NewOrder, other: NewOrder) -> str | None:
     return None
 
 
-def _leg(request: EngineRequest, settlement: Settlement) -> Leg:
-    return Leg(request.side, request.terms.price, request.terms.quantity, settlement.fees_of(request.account))
+def _leg(request: EngineRequest, settlement: Settlement) -> OrderLeg:
+    return OrderLeg(request.side, request.terms.price, request.terms.quantity, settlement.fees_of(request.account))
 
 
 def _prices(request: EngineRequest) -> Prices:
@@ -233,7 +233,7 @@ def _prices(request: EngineRequest) -> Prices:
 
 
 def _lack_of_funds(
-    first: EngineRequest, entry: Leg | None, legs: list[Leg], book: OrderBook, settlement: Settlement
+    first: EngineRequest, entry: OrderLeg | None, legs: list[OrderLeg], book: OrderBook, settlement: Settlement
 ) -> Refusal | None:
     account = first.known_account
     if settlement.contract is not None:

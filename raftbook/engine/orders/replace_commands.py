@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine.book.order import Order, later_peaks
 from raftbook.engine.book.terms import OrderTerms
 from raftbook.engine.instrument.amounts import Refusal
-from raftbook.engine.instrument.listing import Leg
+from raftbook.engine.instrument.listing import OrderLeg
 from raftbook.engine.orders.order_commands import (
     book_of,
     earlier_refusal,
@@ -231,9 +231,9 @@ def _lack_of_funds(order_list: OrderList, changes: _Changes) -> Refusal | None:
     if settlement is None:
         return None
     fees = settlement.fees_of(account.name)
-    legs: dict[int, Leg] = {}
+    legs: dict[int, OrderLeg] = {}
     for order, terms in changes:
-        legs[order.order_id] = Leg(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
+        legs[order.order_id] = OrderLeg(order.side, terms.price, terms.quantity - order.filled_quantity, fees)
     entry, others = order_list.legs(legs)
     exposure = settlement.exposure(entry, others)
     if settlement.contract is not None:

@@ -25,6 +25,7 @@ from raftbook.vocabulary.codes import (
     STATUS_CHANGED,
     TICKED,
     TRADE,
+    TRANSFERRED,
 )
 from raftbook.vocabulary.commands import Malformed
 from raftbook.vocabulary.event_bytes import (
@@ -43,7 +44,7 @@ from raftbook.vocabulary.event_bytes import (
 from raftbook.vocabulary.events import EVENT_CLASSES, Trade, place_of
 from raftbook.vocabulary.execution import APART, EntryResult, ExecutedRun
 from raftbook.vocabulary.layouts import layout_of
-from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, VENUE_LEVEL, EventKind, Number, Reason, Side
+from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, VENUE_LEVEL, EventKind, Number, Reason, Side, TransferType
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -670,6 +671,27 @@ class EventWriter:
     def changed(self, kind: int, *what: object) -> None:
         """Write an event that belongs to no book. `what` are its own fields, such as the changed key or node."""
         self._write((kind, self.log_index, self.time, *what))
+
+    def transferred(
+        self,
+        op: TransferType,
+        account: str,
+        asset: str,
+        amount: tuple[int, int],
+        reference: str,
+        to_account: str | None,
+        *,
+        duplicate: bool = False,
+        list_account: str | None = None,
+        leg: int | None = None,
+        leg_count: int | None = None,
+        captured: bool | None = None,
+        hold_reference: str | None = None,
+    ) -> None:
+        """Write a TransferEvent. `amount` is its units and its decimals."""
+        fields = TRANSFERRED, self.log_index, self.time, op, account, asset, amount, reference, to_account, duplicate
+        is_plain = list_account is None and captured is None
+        self._write(fields if is_plain else (*fields, list_account, leg, leg_count, captured, hold_reference))
 
     def _write(self, fields: tuple[object, ...]) -> bytes:
         """Write an event with msgspec, which is fast enough for all but those of orders. Returns its bytes."""

@@ -311,10 +311,6 @@ class State:
         """Create the book of a new instrument. Only `Mirror`, which lacks some books, passes their listing `place`."""
         return self.catalog.add(instrument, len(self.catalog.stored) if place is None else place)
 
-    def set_instrument(self, book: OrderBook, instrument: Instrument) -> None:
-        """Replace the book's instrument, to give it assets or to change its fees or limits."""
-        self.catalog.set_instrument(book, instrument)
-
     def account_record(self, name: str) -> AccountRecord:
         return self.accounts.get(name) or AccountRecord(name)
 

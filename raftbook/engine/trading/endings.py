@@ -7,7 +7,7 @@ the caller is iterating over.
 
 from typing import TYPE_CHECKING, Final
 
-from raftbook.engine.instrument.listing import Leg
+from raftbook.engine.instrument.listing import OrderLeg
 from raftbook.vocabulary.codes import BUY, CANCELED, LIMIT, NONE, ORDER_CANCELED, ORDER_RESTATED
 from raftbook.vocabulary.types import STOPS_LEVEL, Reason
 
@@ -104,7 +104,7 @@ def _share_of_exits(order_list: OrderList, entry: Order, part: int) -> int:
     return share
 
 
-def _leg(order: Order, leaves: int) -> Leg:
+def _leg(order: Order, leaves: int) -> OrderLeg:
     leg = order.leg()
     leg.leaves = leaves
     return leg

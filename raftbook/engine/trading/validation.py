@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final
 from raftbook.engine.book.order import trigger_of
 from raftbook.engine.book.terms import OrderTerms, number_in
 from raftbook.engine.instrument.amounts import Refusal, decimal_text, product_fits
-from raftbook.engine.instrument.listing import Leg
+from raftbook.engine.instrument.listing import OrderLeg
 from raftbook.engine.state.request import BELOW_ZERO, BEYOND_64_BITS
 from raftbook.engine.trading.limits import beyond_limits, price_of_buying_stop
 from raftbook.engine.trading.settlement import (
@@ -152,7 +152,7 @@ def judge_new_order(
     if settlement is not None and request.place == NONE:
         refusal = _lack_of_funds(request, book, terms, settlement)
         if refusal is None and book.listing.is_limited and book.instrument.max_position is not None:
-            exposure = settlement.exposure_of(Leg(request.side, price, quantity, settlement.fees))
+            exposure = settlement.exposure_of(OrderLeg(request.side, price, quantity, settlement.fees))
             refusal = beyond_position(book.listing, request.known_account, None, exposure)
         if refusal is not None:
             return refusal
@@ -442,7 +442,7 @@ def refusal_of_change(
             refusal = refusal_without_funds(settlement, order.account, order.side, needed, order.held)
         refusal = refusal or refusal_of_new_price(settlement, order, terms.price)
         if refusal is None and terms.quantity > order.quantity and book.instrument.max_position is not None:
-            exposure = settlement.exposure_of(Leg(order.side, terms.price, leaves, fees))
+            exposure = settlement.exposure_of(OrderLeg(order.side, terms.price, leaves, fees))
             refusal = beyond_position(book.listing, order.account, order.exposure, exposure)
     return refusal
 

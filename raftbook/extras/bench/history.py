@@ -119,7 +119,7 @@ def _fill(store: Store, parts: Iterator[list[bytes]], announce: Callable[[str], 
 def _time_s(store: Store, question: Query) -> float:
     """Returns the query's processor time. The file was just written, so it is in memory if it fits."""
     began_at = time.process_time()
-    with closing(store.connect()) as reader:
+    with closing(store.open_reader()) as reader:
         for _ in answer(reader, question):
             pass
     return time.process_time() - began_at

@@ -13,8 +13,8 @@ from raftbook.formats.json.forms import FORMS, SYMBOL, Admit, Conditions, Form, 
 from raftbook.vocabulary.command_bytes import MAX_COMMAND_BYTES, MAX_QUESTION_BYTES, encode_command, fault_of_leg
 from raftbook.vocabulary.commands import (
     COMMANDS,
+    FIELDS_SET_BY_NODES,
     NO_QUANTITY,
-    OF_NODES,
     AddInstrument,
     AddNode,
     AddQuestion,
@@ -251,7 +251,7 @@ def _complete(command: type[Command], values: list[Any]) -> None:
         values[2] = _legs(values[2], values[0])
     elif command is CorrectPayment and values[2] == values[3]:
         raise InvalidCommandError("from_account, to_account: they are the same; name two accounts", "to_account")
-    for name in OF_NODES.get(command, ()):
+    for name in FIELDS_SET_BY_NODES.get(command, ()):
         values.insert(command._fields.index(name), None)
 
 

@@ -126,12 +126,12 @@ def resumed(connection: Connection, items: Sequence[bytes], extent: Extent) -> E
     return extent
 
 
-def write_retained_totals(copy: Connection, remains: RetainedTotals) -> None:
+def write_retained_totals(copy: Connection, totals: RetainedTotals) -> None:
     for table in (REMOVED, REMOVED_SUMS, REMOVED_DAYS):
         copy.execute(f"DELETE FROM {table.name}")  # noqa: S608
-    copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?, ?)", remains.removed)
-    copy.executemany(_SET_SUM, remains.sums)
-    copy.executemany(_SET_DAY, remains.days)
+    copy.executemany("INSERT INTO removed VALUES (?, ?, ?, ?, ?)", totals.removed)
+    copy.executemany(_SET_SUM, totals.sums)
+    copy.executemany(_SET_DAY, totals.days)
 
 
 def begin_candles(copy: Connection, removed_up_to: int) -> None:

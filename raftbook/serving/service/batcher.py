@@ -186,7 +186,7 @@ class CommandBatcher:
         """Commands not yet passed to the node. They are passed in this loop iteration, unless they must wait."""
         self._behind_batches: set[Caller] = set()
         """The callers of the requests in `_arrived` that must wait, because an earlier batch of theirs was pending."""
-        self._without_terms: list[CommandRequest] = []
+        self._unprepared: list[CommandRequest] = []
         """The trade corrections in `_arrived` for which the details of the original trade must still be looked up.
 
         Waivers wait here too, until the members have been asked.
@@ -212,7 +212,7 @@ class CommandBatcher:
                 self._behind_batches.add(request.caller)
             kind = type(request.command)
             if kind is WaiveReferences or (kind is CorrectTrade and request.command.trade_log_index is None):
-                self._without_terms.append(request)
+                self._unprepared.append(request)
 
     async def close(self) -> None:
         """Waits until all commands are passed to the node, and discards their answers."""
@@ -231,8 +231,8 @@ class CommandBatcher:
         """Passes the queued commands to the node, or starts a task that waits until they can be passed."""
         if self._holding is not None or not self._arrived:
             return
-        if self._without_terms:
-            self._holding = guarded(self._add_terms(), self._fail)
+        if self._unprepared:
+            self._holding = guarded(self._prepare_next(), self._fail)
             return
         must_wait = self._behind_batches or _must_wait(self._service, self._caller)
         if not self._service.draining and (must_wait or self._to_search(self._arrived)):
@@ -251,22 +251,22 @@ class CommandBatcher:
     def _fail(self, error: Exception) -> None:
         """Answers the queued commands after an unexpected error. Its problem says that their outcome is unknown."""
         arrived, self._arrived, self._holding = self._arrived, [], None
-        self._without_terms.clear()
+        self._unprepared.clear()
         self._answer(refused(arrived, unexpected(error)))
 
-    async def _add_terms(self) -> None:
-        """Looks up the trade for the next correction. The connection's other commands wait, to keep their order."""
-        request = self._without_terms.pop(0)
+    async def _prepare_next(self) -> None:
+        """Prepares the next correction or waiver. The connection's other commands wait, to keep their order."""
+        request = self._unprepared.pop(0)
         try:
             check_not_draining(self._service)
-            request.command = await self._with_terms(request)
+            request.command = await self._prepared(request)
         except Exception as error:  # noqa: BLE001 (it is the answer)
             self._arrived.remove(request)
             self._answer(refused([request], error))
         self._holding = None
         self.hand_over()
 
-    async def _with_terms(self, request: CommandRequest) -> Submission:
+    async def _prepared(self, request: CommandRequest) -> Submission:
         if type(request.command) is WaiveReferences:
             return await _with_waiver_prepared(
                 self._service, request.caller or self._caller, request.command, request.stamp
@@ -372,10 +372,10 @@ class CommandBatcher:
     def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
         if not self._reported:
             # Send the answers from a separate callback, so that the node can finish its work on the log first.
-            asyncio.get_running_loop().call_soon(self._tell)
+            asyncio.get_running_loop().call_soon(self._send_reports)
         self._reported.append((entered, reports))
 
-    def _tell(self) -> None:
+    def _send_reports(self) -> None:
         reported, self._reported = self._reported, []
         answered: list[CommandRequest] = []
         for entered, reports in reported:
@@ -397,7 +397,7 @@ class CommandBatcher:
     # Answering commands that were not executed in time.
 
     def _give_up(self) -> None:
-        self._tell()
+        self._send_reports()
         now = asyncio.get_running_loop().time()
         for entered in list(self._entered.values()):
             self._give_up_overdue(entered, now)

@@ -32,6 +32,7 @@ from tests.client.scripted_nodes import (
     problem,
 )
 from tests.client.test_endings import Connection
+from tests.support.bare_session import bare_session
 
 pytestmark = pytest.mark.usefixtures("without_loop_errors")
 
@@ -73,7 +74,7 @@ class Venue(ScriptedNodes):
         leader = LeaderPreference(self.http, self.nodes)
         leader._reported = lambda _, report: self.reports.append(report)
         leader.doubt = lambda: self.doubts.append(now())
-        return Session(streams, pending=self.pending, leader=leader, **options)
+        return bare_session(streams, pending=self.pending, leader=leader, **options)
 
     async def _connect(self, url):
         if self.refusal is not None:

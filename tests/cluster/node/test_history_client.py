@@ -37,8 +37,8 @@ from raftbook.records.history.proofs import Proof, read_proofs
 from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.worker.messages import (
     Ask,
+    FileEnd,
     Forget,
-    Found,
     Frames,
     Missing,
     Progress,
@@ -119,7 +119,7 @@ async def test_repeated_fee_queries_do_not_rescan_ended_instruments(tmp_path):
         visits = catalog.ended_visits
         for _ in range(2):
             assert fees_in((await keeper.ask(FindFees(), Totals, timeout_s=60)).row) == {"USD": fine_units(1, 0)}
-        keeper._compare(Found(service.state.index + 100, b"", 0))
+        keeper._compare(FileEnd(service.state.index + 100, b"", 0))
         assert catalog.ended_visits == visits + 1
 
 

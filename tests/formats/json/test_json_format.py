@@ -30,7 +30,7 @@ from raftbook.formats.json import (
     report_to_json,
 )
 from raftbook.vocabulary.commands import (
-    OF_NODES,
+    FIELDS_SET_BY_NODES,
     AddAsset,
     AddInstrument,
     AddNode,
@@ -744,7 +744,7 @@ def test_random_fields_either_parse_or_raise_invalid_command_error(fields):
 @pytest.mark.wide
 @given(commands)
 def test_a_command_survives_a_json_round_trip(command):
-    command = command._replace(**dict.fromkeys(OF_NODES.get(type(command), ())))
+    command = command._replace(**dict.fromkeys(FIELDS_SET_BY_NODES.get(type(command), ())))
     if isinstance(command, AddNode):  # The log takes ports that JSON refuses.
         assume(all(map(REACHABLE_ADDRESS_PATTERN.fullmatch, (command.peer_address, command.api_address))))
     text = dumps(command_to_json(command))

@@ -11,7 +11,7 @@ from raftbook.records.history.money.sums import fees_in
 from raftbook.records.history.money.terms import MoneyTerms, TermsCache
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.messages import Told
+from raftbook.records.history.worker.messages import AppliedEntries
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, Side, fine_units
@@ -43,9 +43,11 @@ def trades(after, up_to, **fields) -> list[bytes]:
     return [trade(index, **fields) for index in range(after + 1, up_to + 1)]
 
 
-def told(after, up_to, items=None, *, has_changes=False) -> Told:
+def told(after, up_to, items=None, *, has_changes=False) -> AppliedEntries:
     items = trades(after, up_to) if items is None else items
-    return Told(after, up_to, digest_of(up_to), len(items), items, 0, b"", has_changes, Proof(ORIGIN, up_to, up_to))
+    return AppliedEntries(
+        after, up_to, digest_of(up_to), len(items), items, 0, b"", has_changes, Proof(ORIGIN, up_to, up_to)
+    )
 
 
 def filled(path, up_to, *, gaps=(), removals=0) -> Store:

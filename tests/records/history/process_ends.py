@@ -7,7 +7,15 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from raftbook.records.history.money.terms import TermsCache
-from raftbook.records.history.worker.messages import Answered, Ask, Frames, Settings, Told, decode_from_history, frame
+from raftbook.records.history.worker.messages import (
+    Answered,
+    AppliedEntries,
+    Ask,
+    Frames,
+    Settings,
+    decode_from_history,
+    frame,
+)
 from raftbook.records.history.worker.process import HistoryProcess
 
 if TYPE_CHECKING:
@@ -18,11 +26,11 @@ def digest_at(index: int) -> bytes:
     return index.to_bytes(32, "big")
 
 
-def told_of(played: Played, after: int, index: int) -> Told:
+def told_of(played: Played, after: int, index: int) -> AppliedEntries:
     results = [played.told[at] for at in range(after + 1, index + 1)]
     events, filled = ([*map(bytes, map(attrgetter(name), results))] for name in ("events", "filled"))
     event_count, filled_count = (sum(map(attrgetter(name), results)) for name in ("event_count", "filled_count"))
-    return Told(after, index, digest_at(index), event_count, events, filled_count, b"".join(filled))
+    return AppliedEntries(after, index, digest_at(index), event_count, events, filled_count, b"".join(filled))
 
 
 class Node:
@@ -56,7 +64,7 @@ class Node:
         self._process.receive(frame(message))
 
     def told(self, after: int, index: int) -> None:
-        self.say(Told(after, index, b"", 0, [], 0, b""))
+        self.say(AppliedEntries(after, index, b"", 0, [], 0, b""))
 
     def hear(self, kind):
         """The next message of this kind. Others are left for later."""

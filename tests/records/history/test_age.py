@@ -195,7 +195,7 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
     def work(count: int) -> tuple[int, int, int]:
         asked, sizes, instructions = [], [], []
         with closing(products(tmp_path / str(count), count, asked)) as store:
-            with closing(store.connect()) as reader:
+            with closing(store.open_reader()) as reader:
                 reader.connection.row_factory = lambda _, row: sizes.append(len(repr(row))) or row
                 for account, newest_first in (("a", True), ("a", False), ("fees", True), ("fees", False)):
                     page = Find("transfers", 3, newest_first=newest_first)

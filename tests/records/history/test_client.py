@@ -21,25 +21,25 @@ from raftbook.records.history.lookups import FindExtent, Items
 from raftbook.records.history.worker import searches
 from raftbook.records.history.worker.messages import (
     Answered,
+    AppliedEntries,
     Ask,
     Confirmed,
     Crashed,
+    EntriesReceived,
     Evidence,
     Fault,
-    Filled,
-    Found,
+    FileEnd,
     Frames,
     JobResult,
-    Kept,
     Missing,
     Notice,
     Progress,
     Searching,
     Settings,
+    SpaceUsed,
     Supply,
     Sync,
     Synced,
-    Told,
     decode_from_node,
     encode,
     frame,
@@ -86,9 +86,9 @@ class Keeper(history_client.HistoryClient):
         (message,) = map(decode_from_node, Frames().feed(data))
         self.sent[type(message)] = message
         match message:
-            case Told(after, index, digest):
+            case AppliedEntries(after, index, digest):
                 items = f"{len(message.items())} items{' with changes' * message.has_changes}"
-                text = f"Told {after} {index} {self._digest(index, digest)}, {items}, {message.proof}"
+                text = f"AppliedEntries {after} {index} {self._digest(index, digest)}, {items}, {message.proof}"
             case Sync(index, digest):
                 text = f"Sync {index} {self._digest(index, digest)}"
             case Confirmed(found, is_proven):
@@ -118,7 +118,7 @@ class Keeper(history_client.HistoryClient):
 
     async def say(self, *messages, seconds=0.001):
         for message in messages:
-            is_long = isinstance(message, Found | Answered | Filled)
+            is_long = isinstance(message, FileEnd | Answered | SpaceUsed)
             self.story.note(f"< {type(message).__name__ if is_long else message}")
             self.reader.feed_data(frame(message))
         await asyncio.sleep(seconds)
@@ -139,7 +139,7 @@ class Keeper(history_client.HistoryClient):
 
     def found(self, index, digest=None, marks=()):
         own = bytes.fromhex(self.node.state.digest_at(index) or "")
-        return Found(index, own if digest is None else digest, START_TIME + index * STEP, marks)
+        return FileEnd(index, own if digest is None else digest, START_TIME + index * STEP, marks)
 
 
 @pytest.fixture(autouse=True)
@@ -153,9 +153,9 @@ async def test_entries_are_batched_and_resent_until_acknowledged(story):
         for count in (2, 1, 1):
             keeper.trade(count)
             await keeper.say(seconds=1)
-        await keeper.say(Kept(6))
+        await keeper.say(EntriesReceived(6))
         await keeper.restart()
-        await keeper.say(Kept(7), Missing(1, 2, 0), Filled(0.5))
+        await keeper.say(EntriesReceived(7), Missing(1, 2, 0), SpaceUsed(0.5))
         keeper.trade()
 
 
@@ -163,7 +163,7 @@ async def test_a_batch_of_events_is_sent_immediately_at_the_size_threshold(story
     async with Keeper(story) as keeper:
         keeper.trade(2)
         await keeper.say(seconds=1)
-        monkeypatch.setattr(history_client, "_SEND_BYTES", 2 * len(keeper.sent[Told].events[-1]))
+        monkeypatch.setattr(history_client, "_SEND_BYTES", 2 * len(keeper.sent[AppliedEntries].events[-1]))
         keeper.trade(3)
         await keeper.say(seconds=0.1)
         keeper.trade()
@@ -190,10 +190,10 @@ async def test_the_history_process_is_restarted_when_its_backlog_exceeds_the_lim
         for index in (4, 5):
             keeper.trade()
             await keeper.say(seconds=1)
-            await keeper.say(Kept(index))
+            await keeper.say(EntriesReceived(index))
         await keeper.say(Fault(trouble))
         monkeypatch.setattr(
-            history_client, "_MOST_WAITING_BYTES", 2 * int(messages * len(frame(keeper.sent[Told])) / 2)
+            history_client, "_MOST_WAITING_BYTES", 2 * int(messages * len(frame(keeper.sent[AppliedEntries])) / 2)
         )
         for _ in range(3 if trouble else 5):
             keeper.trade()
@@ -262,7 +262,7 @@ async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_it
         await keeper.say()
         await keeper.restart()
         await keeper.say(*[Answered(2, msgspec.Raw(encode([7])))] * 2, seconds=2)
-        await keeper.say(Fault("locked"), Kept(4), seconds=2)
+        await keeper.say(Fault("locked"), EntriesReceived(4), seconds=2)
         await keeper.restart()
     assert await calls[1] == (7,)
     for call, reason in ((calls[0], "it is still catching up"), (calls[2], "locked")):
@@ -309,7 +309,7 @@ async def test_a_stalled_history_sync_is_reported_as_overdue(story, monkeypatch)
     review(1)
     async with keeper:
         keeper.trade()
-        for message in (Kept(4), Synced(0, 4), Progress(), Kept(4), Synced(4), Synced(0, 4)):
+        for message in (EntriesReceived(4), Synced(0, 4), Progress(), EntriesReceived(4), Synced(4), Synced(0, 4)):
             review(4)
             await keeper.say(message, seconds=2)
         review(4)
@@ -322,14 +322,14 @@ async def test_history_failures_and_recoveries_are_reported_with_their_cause(sto
     async with Keeper(story) as keeper:
         await keeper.say(Notice("look", {"a": 1}), Notice("fine", {}, is_warning=False))
         for cause in ("full", "", "full"):
-            await keeper.say(Fault(cause), JobResult("HISTORY_COPY", cause), Kept(3))
+            await keeper.say(Fault(cause), JobResult("HISTORY_COPY", cause), EntriesReceived(3))
         await keeper.say(Crashed("no memory"))
         await keeper.restart()
         await keeper.restart()
         for error in (ConnectionResetError(), ValueError("odd")):
             keeper.reader.set_exception(error)
             await keeper.say(seconds=1.01)
-        for message in (Fault("full"), Fault(""), Kept(3)):
+        for message in (Fault("full"), Fault(""), EntriesReceived(3)):
             await keeper.say(message)
         await keeper.restart()
 
@@ -338,7 +338,7 @@ async def test_a_node_sends_the_cluster_time_to_its_history_process(story, monke
     monkeypatch.setattr(history_client, "_TELL_TIME_S", 3)
     async with Keeper(story, keep_days=1) as keeper:
         keeper.time = 7
-        await keeper.say(Kept(3), seconds=5)
+        await keeper.say(EntriesReceived(3), seconds=5)
         await keeper.restart()
         await keeper.say(seconds=4)
 

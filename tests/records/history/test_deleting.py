@@ -70,7 +70,11 @@ def test_the_totals_are_marked_incomplete_once_pruning_reaches_a_history_gap(tmp
         assert store.retention.may_remove_next(Span(*gap)) == is_reached
         store.retention.remove_oldest()
         index = store.extent.removed_up_to
-        assert store.has_whole_remains == bool(answered(store, FindItems(index, index, 0, True)).remains) != is_reached
+        assert (
+            store.has_whole_retained_totals
+            == bool(answered(store, FindItems(index, index, 0, True)).remains)
+            != is_reached
+        )
 
 
 @pytest.mark.parametrize("index", [8, 10, 12, 17, 22])

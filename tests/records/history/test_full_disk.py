@@ -8,7 +8,7 @@ import pytest
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Fault, Filled, Found
+from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Fault, FileEnd, SpaceUsed
 from tests.records.history.played import Played
 from tests.records.history.process_ends import told_of
 from tests.records.history.test_keeping import TRADES, Node
@@ -29,7 +29,7 @@ def test_a_file_that_cannot_shrink_in_place_reports_no_reclaimable_space(tmp_pat
         connection.executescript("PRAGMA auto_vacuum=0; VACUUM")
     with Node(tmp_path, played, room_bytes=1 << 60) as node:
         node.say(seconds=3)
-        footprint = node.last(Filled).footprint
+        footprint = node.last(SpaceUsed).footprint
     assert footprint.fixed_bytes == footprint.disk_bytes
 
 
@@ -41,7 +41,7 @@ def test_entries_spooled_to_a_full_disk_do_not_block_pruning(tmp_path):
         with Node(tmp_path, played, is_final=False, most_bytes=limit, room_bytes=32 << 20) as node:
             node.say(told_of(played, 0, played.index))
             fill(tmp_path)
-            node.say(Confirmed(node.last(Found)), seconds=5)
+            node.say(Confirmed(node.last(FileEnd)), seconds=5)
             assert (node.last(Fault).reason, node.extent.index, node.extent.gaps) == ("", played.index, ())
             assert (tmp_path / HISTORY_NAME).stat().st_size <= limit
 
@@ -52,5 +52,5 @@ def test_a_query_during_log_replay_is_answered_even_on_a_full_disk(tmp_path):
     with Node(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=5)
         assert node.last(Fault).reason == "", "a history in trouble reads no messages"
-        node.say(told_of(played, 100, played.index), Confirmed(node.last(Found)))
+        node.say(told_of(played, 100, played.index), Confirmed(node.last(FileEnd)))
         assert (node.last(Answered).number, node.trade_count) == (1, len(played.trades))

@@ -109,7 +109,7 @@ def test_the_history_never_reuses_a_state_digest_for_another_log_index(way):
             "cut": lambda: store.cut(5),
         }[way]()
         assert store.marks() == ({5: b""} if way == "cut" else {5: b"five", 6: b"six", 7: b""})
-        assert store.begun == []
+        assert store.partial_entry == []
 
 
 def test_recording_a_gap_keeps_the_known_trades_inside_it(tmp_path):
@@ -250,7 +250,7 @@ class TestGapRepair:
         gap_fill.step()
         stores[trimmed].retention.remove_oldest()
         assert any(gap_fill.step() for _ in range(4))
-        assert (stores[1].has_whole_remains, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
+        assert (stores[1].has_whole_retained_totals, stores[1].extent.gaps) == (gap == (0, 1), ((12, 20),))
 
     def test_a_repair_takes_the_totals_from_a_peer_that_has_already_pruned_the_missing_range(self, stores):
         with closing(filled(":memory:", 30, removals=3)) as peer:

@@ -25,18 +25,18 @@ from raftbook.records.history.worker.adopted import ADOPTED_NAME
 from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
+    AppliedEntries,
     Ask,
     Confirmed,
     Evidence,
-    Filled,
+    FileEnd,
     Forget,
-    Found,
     Frames,
     Missing,
     Settings,
+    SpaceUsed,
     Supply,
     Sync,
-    Told,
     decode_from_history,
     frame,
 )
@@ -82,14 +82,14 @@ def proven(index, *, is_final=True, begins_at=0):
 
 def described(message) -> str:
     match message:
-        case Told(after, index):
+        case AppliedEntries(after, index):
             fields = [after, index]
         case Ask(number) | Answered(2 as number):
             fields = [number]
         case Answered(number, raw):
             page = msgspec.msgpack.decode(raw, type=Page)
             fields = [number, f"trades {ranges(one.item for one in page.answers)}, complete from {page.complete_from}"]
-        case Found(index, digest, time, marks):
+        case FileEnd(index, digest, time, marks):
             fields = [
                 index,
                 digest,
@@ -106,7 +106,7 @@ def described(message) -> str:
 
 
 class Node:
-    """It answers `Found` with its `verdict`, and `Missing` from its `source`. With None, it stays silent."""
+    """It answers `FileEnd` with its `verdict`, and `Missing` from its `source`. With None, it stays silent."""
 
     def __init__(self, folder, story, stack):
         self.path, self._story, self._stack = folder / HISTORY_NAME, story, stack
@@ -142,9 +142,9 @@ class Node:
     def _hear(self, data):
         (message,) = map(decode_from_history, Frames().feed(data))
         self.heard[type(message).__name__] = message
-        if not isinstance(message, Filled):
+        if not isinstance(message, SpaceUsed):
             self.note(f"< {described(message)}")
-        if isinstance(message, Found) and self.verdict:
+        if isinstance(message, FileEnd) and self.verdict:
             self._process.receive(frame(self.verdict(message)))
         elif isinstance(message, Missing) and self.source:
             self._process.receive(frame(Supply(message, self.source(message), {ORIGIN: 99})))
@@ -236,10 +236,10 @@ def expiry(index):
 
 def test_resent_log_entries_are_stored_only_once(node):
     node.start(told(0, 10), told(5, 20), told(8, 9), told(9, 20), told(15, 15), sync(21), Sync(19, b""), ASK, seconds=2)
-    assert node.heard.pop("Filled").ratio == round(node.store.file.size_bytes() / (0.75 * MOST_BYTES), 3)
+    assert node.heard.pop("SpaceUsed").ratio == round(node.store.file.size_bytes() / (0.75 * MOST_BYTES), 3)
     assert node.store.marks() == {15: digest_of(15), 20: digest_of(20)}
     node.say(replace(told(18, 18), digest=b""), *map(sync, range(1, 10)), seconds=2)
-    assert "Filled" not in node.heard
+    assert "SpaceUsed" not in node.heard
     node.path.with_name("copy.sqlite").touch()
     node.start(told(20, 20), ASK, Forget(1))
 
@@ -304,9 +304,9 @@ def test_a_file_not_yet_verified_against_the_log_is_neither_served_nor_pruned(no
     node.has(20)
     node.verdict = None
     with node.with_free(disk):
-        node.start(told(20, 25), ASK, sync(20), expiry(6), Confirmed(Found(20, b"another", 0)), seconds=3)
+        node.start(told(20, 25), ASK, sync(20), expiry(6), Confirmed(FileEnd(20, b"another", 0)), seconds=3)
         assert node.heard["Notice"].details["max_bytes"] == MOST_BYTES
-        node.say(Confirmed(node.heard["Found"]))
+        node.say(Confirmed(node.heard["FileEnd"]))
 
 
 @pytest.mark.parametrize(("index", "removals"), [(0, 0), (10, 0), (10, 2), (30, 0)])
@@ -337,8 +337,8 @@ def test_unconfirmed_history_is_saved_aside_before_truncation(node, disk):
     with node.failing("cut"):
         node.say(seconds=2)
     node.say()
-    node.say(Confirmed(Found(30, b"another", 0)), Confirmed(node.heard["Found"], is_proven=False))
-    node.say(told(10, 30), Confirmed(node.heard["Found"]), ASK)
+    node.say(Confirmed(FileEnd(30, b"another", 0)), Confirmed(node.heard["FileEnd"], is_proven=False))
+    node.say(told(10, 30), Confirmed(node.heard["FileEnd"]), ASK)
 
 
 @pytest.mark.parametrize("complete_from", [20, 21])
@@ -400,7 +400,7 @@ def test_waiting_entries_are_spooled_to_disk_only_if_there_is_room(node, disk, f
         node.say(told(14, 16))
     node.peer_has(16)
     missing = node.heard.get("Missing")
-    node.say(Supply(missing, node.source(missing)) if missing else Confirmed(node.heard["Found"]), ASK)
+    node.say(Supply(missing, node.source(missing)) if missing else Confirmed(node.heard["FileEnd"]), ASK)
 
 
 @pytest.mark.parametrize("is_low", [False, True])
@@ -448,7 +448,7 @@ def test_a_gap_repair_waits_for_free_disk_space(node, disk):
     node.say(seconds=70, until=node.is_copying)
     with node.failing("add"):
         node.say(told(30, 31))
-    with node.failing("succeed"):
+    with node.failing("finish_copy"):
         node.say(seconds=62)
     node.say(seconds=62)
 
@@ -570,7 +570,7 @@ def test_pruning_normally_waits_until_the_node_has_tried_once_to_fill_a_history_
     elif case != "no peer":
         node.source, disk.free = None, PLENTY if case == "a silent node" else ROOM_BYTES - 1
     node.start(told(40, 40), expiry(16), seconds=3)
-    assert node.store.has_whole_remains == (case in ("a peer", "a silent node"))
+    assert node.store.has_whole_retained_totals == (case in ("a peer", "a silent node"))
 
 
 @pytest.mark.parametrize("is_low", [False, True])
@@ -579,8 +579,8 @@ def test_on_a_nearly_full_disk_the_history_shrinks_to_its_limit_before_storing_e
     node.verdict, node.note, disk.free = None, lambda _: None, ROOM_BYTES - is_low
     node.start(most_bytes=80_000)
     assert not node.store.extent.removed_up_to
-    node.say(Confirmed(node.heard["Found"]), told(200, 201), until=lambda: "Kept" in node.heard)
-    assert ("Kept" in node.heard, node.path.stat().st_size <= 60_000) == (True, is_low)
+    node.say(Confirmed(node.heard["FileEnd"]), told(200, 201), until=lambda: "EntriesReceived" in node.heard)
+    assert ("EntriesReceived" in node.heard, node.path.stat().st_size <= 60_000) == (True, is_low)
 
 
 # Repairing.
@@ -608,7 +608,7 @@ def test_failed_reads_that_are_far_apart_start_no_repair(node, disk):
     node.start(told(0, 10))
     disk.free = ROOM_BYTES + MOST_BYTES // 2
     for pause_s in (61, 50, 1):
-        with node.failing("connect", sqlite3.DatabaseError("malformed")):
+        with node.failing("open_reader", sqlite3.DatabaseError("malformed")):
             node.say(ASK, seconds=2 if pause_s > 1 else 0.1, until=lambda: pause_s == 1 and node.store is None)  # noqa: B023
         node.say(sync(10), seconds=pause_s)
 

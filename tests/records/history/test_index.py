@@ -134,7 +134,7 @@ def all_pages(store: Store, question: Find) -> list[FoundItem]:
 
 def all_items(store: Store) -> list[bytes]:
     """Read without the index."""
-    with closing(store.connect()) as reader:
+    with closing(store.open_reader()) as reader:
         blocks = reader.connection.execute("SELECT items, item_count FROM blocks ORDER BY number").fetchall()
         return [item for block in blocks for item in decompress(*block)] + read_fresh(reader.connection)
 
@@ -230,7 +230,7 @@ def test_a_search_sees_the_history_as_it_was_when_it_began(tmp_path):
     played = market()
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         store.add(100, played.items(100))
-        with closing(store.connect()) as reader:
+        with closing(store.open_reader()) as reader:
             store.add(ENTRIES, played.items(after=100))
             pack(store)
             store.retention.remove_oldest()
@@ -244,7 +244,7 @@ def test_pruning_blocks_also_removes_their_index_rows(tmp_path):
         pack(store)
         while store.retention.remove_oldest():
             pass
-        with closing(store.connect()) as reader:
+        with closing(store.open_reader()) as reader:
             assert reader.connection.execute("SELECT count(*) FROM postings").fetchone() == (0,)
 
 
@@ -439,7 +439,7 @@ def work_of(store: Store, question, monkeypatch) -> tuple[int, int]:
     """The blocks that are unpacked, and the instructions that SQLite runs. Each row that it reads takes some."""
     blocks, instructions = [], []
     inflate = blocks_module.inflate
-    with closing(store.connect()) as reader, monkeypatch.context() as patch:
+    with closing(store.open_reader()) as reader, monkeypatch.context() as patch:
         patch.setattr(blocks_module, "inflate", lambda raw: blocks.append(None) or inflate(raw))
         reader.connection.set_progress_handler(lambda: instructions.append(None), 1)
         for _ in answer(reader, question):

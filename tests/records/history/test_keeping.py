@@ -23,7 +23,7 @@ from raftbook.records.history.worker.messages import (
     Ask,
     Confirmed,
     Evidence,
-    Found,
+    FileEnd,
     Frames,
     JobResult,
     Missing,
@@ -77,7 +77,7 @@ class Node:
     def _hear(self, data):
         (message,) = map(decode_from_history, Frames().feed(data))
         self.heard.append(message)
-        if isinstance(message, Found):
+        if isinstance(message, FileEnd):
             beginnings = [(END if self._is_final else 0, b"?")]
             self.process.receive(frame(Evidence(message, beginnings, [], self._is_final, False, self.watermarks)))
         elif isinstance(message, Missing):
@@ -341,5 +341,5 @@ def test_an_unconfirmed_history_file_is_deleted_only_once_it_is_proven_to_match_
     with Node(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=3)
         assert (node.extent.index, len([*tmp_path.glob("unconfirmed-*")])) == (100, 1)
-        node.say(told_of(played, 100, END), Confirmed(node.last(Found), is_proven))
+        node.say(told_of(played, 100, END), Confirmed(node.last(FileEnd), is_proven))
         assert (node.trade_count, any(tmp_path.glob("unconfirmed-*"))) == (len(played.trades), not is_proven)

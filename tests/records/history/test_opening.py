@@ -17,7 +17,7 @@ from raftbook.records.history.worker.messages import (
     Ask,
     Confirmed,
     Fault,
-    Found,
+    FileEnd,
     Frames,
     Settings,
     decode_from_history,
@@ -90,7 +90,7 @@ def test_an_error_in_opening_is_no_damage(folder, monkeypatch, obstacle):
 
     def hear(data):
         heard.extend(map(decode_from_history, Frames().feed(data)))
-        if isinstance(heard[-1], Found):
+        if isinstance(heard[-1], FileEnd):
             process.receive(frame(Confirmed(heard[-1])))
 
     def work():

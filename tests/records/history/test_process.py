@@ -33,8 +33,8 @@ from raftbook.records.history.worker.messages import (
     Confirmed,
     Evidence,
     Fault,
+    FileEnd,
     Forget,
-    Found,
     Missing,
     Notice,
     Supply,
@@ -194,7 +194,7 @@ CONVERTED = "the history is converted"
 def test_an_old_format_file_is_converted_while_entries_and_queries_arrive(tmp_path, played, peer):
     write_earlier_file(tmp_path / HISTORY_NAME, played.items(200), 200, items_per_block=30)
     with history(tmp_path) as node:
-        node.say(Confirmed(node.hear(Found)))
+        node.say(Confirmed(node.hear(FileEnd)))
         node.say(told_of(played, 200, played.index))
         assert_same(node, peer, is_converted=False)
         assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
@@ -209,7 +209,7 @@ def test_a_file_format_conversion_waits_for_free_space_instead_of_pruning_histor
     disk = SimpleNamespace(free=1 << 20 if lacking == "disk" else 1 << 40)
     monkeypatch.setattr("shutil.disk_usage", lambda _folder: disk)
     with history(tmp_path, most_bytes=1 << 20 if lacking == "limit" else 1 << 30) as node:
-        node.say(Confirmed(node.hear(Found)))
+        node.say(Confirmed(node.hear(FileEnd)))
         if lacking == "disk":
             assert "does not fit" in node.hear(Notice).event
         notice = node.hear(Notice)
@@ -220,7 +220,7 @@ def test_a_file_format_conversion_waits_for_free_space_instead_of_pruning_histor
             assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
     if lacking == "limit":
         with history(tmp_path, most_bytes=notice.details["max_bytes"] + (1 << 17)) as node:
-            node.say(Confirmed(node.hear(Found)))
+            node.say(Confirmed(node.hear(FileEnd)))
             assert [node.hear(Notice).event for _ in range(2)] == [CONVERTING, CONVERTED]
 
 
@@ -232,7 +232,7 @@ def test_a_failed_conversion_does_not_block_queries(tmp_path, played, peer, monk
     monkeypatch.setattr("raftbook.records.history.sections.add_section", fail)
     monkeypatch.setattr("raftbook.records.history.worker.maintenance._INDEX_RETRY_S", 3_600)
     with history(tmp_path) as node:
-        node.say(Confirmed(node.hear(Found)))
+        node.say(Confirmed(node.hear(FileEnd)))
         assert "disk is full" in node.hear(Fault).reason
         assert node.hear(Fault).reason == ""
         assert_same(node, peer, is_converted=False)
@@ -333,7 +333,7 @@ def test_a_range_skipped_by_an_earlier_release_becomes_a_gap(tmp_path, played, p
         earlier.execute("CREATE INDEX sections_by_last ON sections (last, level)")
         earlier.execute("UPDATE head SET complete_from = 201")
     with history(tmp_path) as node:
-        node.say(Confirmed(node.hear(Found)))
+        node.say(Confirmed(node.hear(FileEnd)))
         node.say(told_of(played, 200, played.index))
         assert node.ask(FindExtent(), Extent).gaps == (Span(0, 200),)
         supply_until_filled(node, peer)
@@ -358,7 +358,7 @@ def test_a_file_ahead_of_the_log_serves_only_entries_in_the_log(tmp_path, played
     end = 100 if proof == "mark" else 130
     with history(tmp_path) as node, contextlib.closing(written(tmp_path / "log.sqlite", played, end)) as log:
         node.say(told_of(played, 100, end))
-        node.say(Evidence(node.hear(Found), [(100, digest_at(100))], [], is_final=False))
+        node.say(Evidence(node.hear(FileEnd), [(100, digest_at(100))], [], is_final=False))
         assert_same(node, log)
 
 
@@ -367,7 +367,7 @@ def test_a_history_file_is_neither_served_nor_truncated_before_the_node_has_repl
     written(tmp_path / HISTORY_NAME, played, played.index).close()
     first = played.trades[0]
     with history(tmp_path) as node:
-        found = node.hear(Found)
+        found = node.hear(FileEnd)
         node.told(100, 100)
         node.say(Evidence(found, [(100, b"?")], [Witness(first.timestamp, encode_event(first))], is_final=False))
         node.say(Ask(0, FindExtent()))
@@ -382,7 +382,7 @@ def test_a_history_file_older_than_the_snapshot_is_verified_and_completed_from_a
     written(tmp_path / HISTORY_NAME, played, 200).close()
     with history(tmp_path) as node:
         node.told(played.index, played.index)
-        node.say(Evidence(node.hear(Found), [(played.index, b"?")], [], is_final=True))
+        node.say(Evidence(node.hear(FileEnd), [(played.index, b"?")], [], is_final=True))
         supply(node, peer, node.hear(Missing))
         missing = node.hear(Missing)
         assert missing.after > 190
@@ -395,7 +395,7 @@ def test_a_history_file_from_a_different_raft_log_is_moved_aside(tmp_path, playe
     witnesses = [Witness(trade.timestamp, encode_event(trade)) for trade in reversed(played.trades)]
     with history(tmp_path) as node:
         node.told(played.index, played.index)
-        node.say(Evidence(node.hear(Found), [(played.index, b"?")], witnesses, is_final=True))
+        node.say(Evidence(node.hear(FileEnd), [(played.index, b"?")], witnesses, is_final=True))
         supply(node, peer, node.hear(Missing))
         missing = node.hear(Missing)
         assert missing.after == 0
@@ -447,7 +447,7 @@ def test_lowering_the_history_size_limit_shrinks_the_file_and_keeps_the_newest_t
         written(tmp_path / HISTORY_NAME, busy, busy.index).close()
     most_bytes = size_of(tmp_path) // 2
     with history(tmp_path, most_bytes=most_bytes) as node:
-        node.say(Confirmed(node.hear(Found)))
+        node.say(Confirmed(node.hear(FileEnd)))
         allowed_bytes = most_bytes + is_of_earlier_release * (most_bytes // 4 + ADDED_PAGES * 1_024)
         node.wait_until(lambda: size_of(tmp_path) <= allowed_bytes)
         page = node.ask(Find("trades", 100_000), Page)
@@ -480,7 +480,7 @@ def test_an_upgrade_prunes_no_more_than_the_earlier_release_would(tmp_path, busy
         elif case == "full with a gap":
             earlier.execute("UPDATE state SET complete_from = 201")
     with history(tmp_path, most_bytes=most_bytes) as node:
-        node.say(Confirmed(node.hear(Found)))
+        node.say(Confirmed(node.hear(FileEnd)))
         assert "waits for room" in node.hear(Notice).event
         if case == "new trades fit":
             node.say(told_of(busy, end, busy.index))

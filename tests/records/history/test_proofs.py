@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.worker.messages import Evidence, Found, Missing, Witness
+from raftbook.records.history.worker.messages import Evidence, FileEnd, Missing, Witness
 from raftbook.records.history.worker.unconfirmed_tail import UnconfirmedTail, witnesses_in
 from tests.records.history.counted import ORIGIN, filled, time_of, told, trade, trades
 
 pytestmark = [pytest.mark.wide, pytest.mark.usefixtures("tiny_blocks")]
 
-FOUND = Found(30, b"", 0)
+FOUND = FileEnd(30, b"", 0)
 STEP = trade(26, time=time_of(26) - 1)
 
 

@@ -354,7 +354,7 @@ def test_a_running_search_does_not_block_a_sync(tmp_path, monkeypatch):
     """A checkpoint would wait for the search, which never ends here."""
     monkeypatch.setattr("raftbook.records.history.sqlite_file._BUSY_MS", 3_600_000)
     store = Store(tmp_path / "history.sqlite")
-    with contextlib.closing(store.connect()):
+    with contextlib.closing(store.open_reader()):
         store.add(1, [])
         syncing = threading.Thread(target=store.file.sync, daemon=True)
         syncing.start()
@@ -380,7 +380,7 @@ def test_a_history_copied_from_a_peer_gives_the_same_answers(tmp_path, store, pl
     for index in range(1, 301):
         take_in(other, index, played.told[index])
     while other.index < 800:
-        items = answered(store, FindItems(other.index, 800, len(other.begun)))
+        items = answered(store, FindItems(other.index, 800, len(other.partial_entry)))
         assert items.item_count <= page_items
         other.add_page(items.through, decompress(items.items, items.item_count))
         while not other.upkeep.is_packed:
@@ -413,9 +413,9 @@ def test_history_queries_return_the_changes_and_the_last_trade_of_each_order(pla
                     losses[order_id, event.prevented_by_order_id] = leaves[order_id] - event.order.leaves_quantity
                 leaves[order_id] = event.order.leaves_quantity
         order_ids = tuple(sorted({*changes, *(order_id for pair in losses for order_id in pair)}))
-        answers = answer_of(store.connect(), FindChanges(order_ids)).answers
-        last_trades = answer_of(store.connect(), FindLastTrades(order_ids)).answers
-        ends = answer_of(store.connect(), FindEnds("alice", order_ids)).answers
+        answers = answer_of(store.open_reader(), FindChanges(order_ids)).answers
+        last_trades = answer_of(store.open_reader(), FindLastTrades(order_ids)).answers
+        ends = answer_of(store.open_reader(), FindEnds("alice", order_ids)).answers
     found, matches = {}, {}
     for answer in answers:
         if kind_of(answer.item) == PREVENTED:

@@ -147,7 +147,7 @@ def with_removal(store):
 
 
 def with_gap(store):
-    with closing(store.connect()) as reader:
+    with closing(store.open_reader()) as reader:
         row = row_of_block(reader.connection, FIRST_NEW_BLOCK + 9)
     store.lose_block(row, store.span_of(row))
 

@@ -243,7 +243,7 @@ class TestKeepingDamagedFiles:
         self.make(tmp_path, *(f"damaged-1-{name}" for name in (*restored, *lacking, "unknown.sqlite-wal")))
         with closing(filled(tmp_path / "a", 22, removals=1, **GAP)) as store:
             store._connection.execute("UPDATE removed SET is_whole = ?", (has_totals,))
-            with closing(store.connect()):
+            with closing(store.open_reader()):
                 assert len(quarantine.delete_restored(tmp_path, store)) == 7
             kept = quarantine.delete_restored(tmp_path, store)
         assert (

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from raftbook.records.history.lookups import Find, FindCandles
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.messages import Evidence, Found
+from raftbook.records.history.worker.messages import Evidence, FileEnd
 from raftbook.records.history.worker.unconfirmed_tail import UnconfirmedTail
 from raftbook.vocabulary.event_bytes import decode_trade
 from tests.engine.script_commands import parse_command
@@ -58,7 +58,7 @@ def test_a_matching_scheduled_event_does_not_prove_that_a_history_file_belongs_t
         with closing(Store(":memory:", is_durable=False)) as store:
             store.add(written.index, written.items())
             store.mark(1, b"backup")
-            tail = UnconfirmedTail(Found(written.index, b"", written.time))
+            tail = UnconfirmedTail(FileEnd(written.index, b"", written.time))
             tail.told(store, replace(told_of(log, 1, 2), has_changes=True))
             tail.weigh(store, Evidence(tail.found, [(1, b"backup")], [], is_final=True, may_have_steps=True))
             return tail.verdict(store, is_awaited=True)

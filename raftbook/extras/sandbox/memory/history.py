@@ -75,7 +75,7 @@ class MemoryHistory:
                 if not index.step():
                     raise NotReadyError("the history has not reached this log index")
             return msgspec.msgpack.decode(msgspec.msgpack.encode(known), type=kind)
-        reader = store.connect()
+        reader = store.open_reader()
         try:
             found = answer_of(reader, question)
         finally:

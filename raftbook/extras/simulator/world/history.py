@@ -22,7 +22,14 @@ from raftbook.errors import RaftbookError
 from raftbook.extras.simulator.world.machine import Machine
 from raftbook.records.history.lookups import Items
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
-from raftbook.records.history.worker.messages import AgreedTime, Frames, Missing, Told, decode_from_node, frame
+from raftbook.records.history.worker.messages import (
+    AgreedTime,
+    AppliedEntries,
+    Frames,
+    Missing,
+    decode_from_node,
+    frame,
+)
 from raftbook.records.history.worker.process import HistoryProcess
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.types import DAY_NS
@@ -52,7 +59,7 @@ class SimulatedHistory(HistoryClient):
 
     def write(self, data: bytes) -> None:
         self._sent.append(data)
-        can_wait = any(isinstance(decode_from_node(body), Told) for body in Frames().feed(data))
+        can_wait = any(isinstance(decode_from_node(body), AppliedEntries) for body in Frames().feed(data))
         self._wake_in(self._pause_s if can_wait else self._node.random.uniform(0.0, 0.01))
 
     def write_eof(self) -> None:

@@ -7,7 +7,7 @@ from raftbook.records.history.items import place_of
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.history_file import HistoryFile, SuppliedPage
 from raftbook.records.history.worker.limits import Limits
-from raftbook.records.history.worker.messages import Kept, Missing, Told, decode_from_node
+from raftbook.records.history.worker.messages import AppliedEntries, EntriesReceived, Missing, decode_from_node
 from raftbook.records.history.worker.reports import Reporter
 from raftbook.records.history.worker.spool import Spool
 
@@ -25,7 +25,7 @@ class Appender:
         """Whether the node has sent entries, and all of them are stored."""
         return not self._file.is_stalled and not self.spool and 0 < self._received_index <= store.index
 
-    def take(self, store: Store, told: Told, body: bytes) -> None:
+    def take(self, store: Store, told: AppliedEntries, body: bytes) -> None:
         """Stores or spools a message with entries. `body` is its encoding."""
         file, limits = self._file, self._limits
         if file.tail is not None:
@@ -41,18 +41,18 @@ class Appender:
             _add(store, told)
         self._acknowledge(told)
 
-    def defer(self, told: Told, body: bytes) -> None:
+    def defer(self, told: AppliedEntries, body: bytes) -> None:
         """Spools a message with entries while the file is closed."""
         self.spool.put(body)
         self._acknowledge(told)
 
-    def _acknowledge(self, told: Told) -> None:
+    def _acknowledge(self, told: AppliedEntries) -> None:
         self._received_index = told.index
-        self._reporter.send(Kept(told.index))
+        self._reporter.send(EntriesReceived(told.index))
 
     def store_spooled(self, store: Store) -> None:
         told = decode_from_node(self.spool.first())
-        assert isinstance(told, Told)
+        assert isinstance(told, AppliedEntries)
         if told.after > store.index:
             self._fetch_up_to(store, told.after)
         else:
@@ -72,7 +72,9 @@ class Appender:
             self._fetch_up_to(store, self._received_index)
 
     def _fetch_up_to(self, store: Store, up_to: int) -> None:
-        self._file.ask_for(Missing(store.index, up_to, len(store.begun), removed_up_to=store.extent.removed_up_to))
+        self._file.ask_for(
+            Missing(store.index, up_to, len(store.partial_entry), removed_up_to=store.extent.removed_up_to)
+        )
 
     def supplied(self, store: Store, missing: Missing, page: SuppliedPage) -> None:
         """Stores fetched entries, or skips those that nobody has. Then asks for the rest."""
@@ -91,7 +93,7 @@ class Appender:
             self.resume(store)
 
 
-def _add(store: Store, told: Told) -> None:
+def _add(store: Store, told: AppliedEntries) -> None:
     if told.index > store.index:
         items = told.items()
         if told.after < store.index:

@@ -21,13 +21,13 @@ from raftbook.records.history.worker.messages import Missing
 class GapFill:
     """Copies `source` into the empty store `copy`, taking the log range `gap` from peers. `gap` may be empty."""
 
-    def __init__(self, source: Store, copy: Store, gap: Span, remains: RetainedTotals | None = None) -> None:
-        """With `remains` (totals and daily candles of deleted entries), the copy starts after those entries."""
+    def __init__(self, source: Store, copy: Store, gap: Span, totals: RetainedTotals | None = None) -> None:
+        """With the retained `totals` of deleted entries, the copy starts after those entries."""
         self._source = source
         self.copy = copy
         self.gap = gap
         """The log range to fetch from peers. It is shortened if they stop answering."""
-        copy.inherit(remains or source.read_retained_totals())
+        copy.inherit(totals or source.read_retained_totals())
         self.inherited = Span(0, copy.index)
         self._first_gaps = without(source.extent.gaps, self.inherited)
         self._boundaries = BlockBoundaries()
@@ -44,7 +44,7 @@ class GapFill:
         """The request for the next page from peers, or None while the copy is outside the gap."""
         if not self.gap.after <= self.copy.index < self.gap.up_to:
             return None
-        return Missing(self.copy.index, self.gap.up_to, len(self.copy.begun), is_urgent=False)
+        return Missing(self.copy.index, self.gap.up_to, len(self.copy.partial_entry), is_urgent=False)
 
     def supplied(self, page: tuple[int, list[bytes]] | None) -> None:
         """Stores the page requested by `missing`. If no peer has it, the rest of the gap stays unfilled."""
@@ -60,8 +60,8 @@ class GapFill:
 
     def _has_own_entries(self, through: int, items: list[bytes]) -> bool:
         """Checks a peer's page for omissions: it must include every entry that the local file has in that range."""
-        offered = [*map(log_index_of, (*self.copy.begun, *items))]
-        with closing(self._source.connect()) as reader:
+        offered = [*map(log_index_of, (*self.copy.partial_entry, *items))]
+        with closing(self._source.open_reader()) as reader:
             _, own = result_of(page_of_items(reader, self.copy.index, through, 0, len(offered) + 1))
         return set(offered).issuperset(map(log_index_of, own))
 
@@ -73,8 +73,8 @@ class GapFill:
         if self.missing is not None:
             return False
         up_to = self.gap.after if copy.index < self.gap.after else source.index
-        with closing(source.connect()) as reader:
-            through, items = result_of(page_of_items(reader, copy.index, up_to, len(copy.begun)))
+        with closing(source.open_reader()) as reader:
+            through, items = result_of(page_of_items(reader, copy.index, up_to, len(copy.partial_entry)))
         copy.add_page(through, items, may_have_gaps=True)
         self._boundaries.add(items)
         if copy.index < source.index or self.missing is not None:
@@ -85,6 +85,6 @@ class GapFill:
         # Include the gaps that the source had when copying began. Retention may have dropped them from the source
         # since, but they still make the copy's totals incomplete.
         copied_gaps = (*gaps, *without(self._first_gaps, self.gap))
-        copy.succeed(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
+        copy.finish_copy(source, reduce(Extent.with_gap, self.hidden_gaps, extent), copied_gaps)
         copy.upkeep.note_scan()
         return True

@@ -98,7 +98,7 @@ class Gaps:
 
     def _ask_for_lacking(self, store: Store) -> None:
         removed, gaps = store.extent.removed_up_to, store.extent.gaps
-        if self._clock() >= self._next_remains_request_at and not store.has_whole_remains:
+        if self._clock() >= self._next_remains_request_at and not store.has_whole_retained_totals:
             self._next_remains_request_at = self._clock() + _COPY_RETRY_S
             self._file.ask_for(Missing(removed, removed, 0, is_urgent=False, removed_up_to=removed))
         elif gaps:

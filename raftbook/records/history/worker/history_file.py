@@ -19,7 +19,7 @@ from raftbook.records.history.retained_totals import RetainedTotals
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker import quarantine
 from raftbook.records.history.worker.limits import Limits
-from raftbook.records.history.worker.messages import Found, Missing, Notice, Settings
+from raftbook.records.history.worker.messages import FileEnd, Missing, Notice, Settings
 from raftbook.records.history.worker.reference_searches import ReferenceSearches
 from raftbook.records.history.worker.reports import Reporter
 from raftbook.records.history.worker.unconfirmed_tail import UnconfirmedTail
@@ -97,7 +97,7 @@ class HistoryFile:
         self.store, self._inode = store, inode
         if store.index and not self.is_confirmed:
             last_time = 0 if last is None else last.timestamp
-            self.tail = UnconfirmedTail(Found(store.index, store.digest, last_time, tuple(marks)))
+            self.tail = UnconfirmedTail(FileEnd(store.index, store.digest, last_time, tuple(marks)))
         if fitting_bytes is not None:
             fix = "lower max_bytes in [history], or add space; trading stops before the history fills the disk"
             details: dict[str, int | str] = {"max_bytes": self._settings.most_bytes, "room_bytes": fitting_bytes}

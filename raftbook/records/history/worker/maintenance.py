@@ -32,7 +32,7 @@ class BoundaryScan:
     def step(self, store: Store) -> list[Span] | None:
         """Scans one page. Returns None until the scan is complete, and then the unrecorded gaps that it found."""
         after, offset = max(self._place, (store.extent.removed_up_to, 0))
-        with closing(store.connect()) as reader:
+        with closing(store.open_reader()) as reader:
             through, items = result_of(page_of_items(reader, after, store.index, offset))
         self._boundaries.add(items)
         begun = len(items) - bisect_right(items, through, key=log_index_of)

@@ -115,7 +115,7 @@ def leave_to_operator(folder: Path, span: Span) -> None:
 def _is_restored(lost: Span, store: Store) -> bool:
     """Whether the store has the `lost` entries again, or at least their totals if retention has deleted them."""
     extent = store.extent
-    has_totals = lost.after >= min(lost.up_to, extent.removed_up_to) or store.has_whole_remains
+    has_totals = lost.after >= min(lost.up_to, extent.removed_up_to) or store.has_whole_retained_totals
     return has_totals and lost.up_to <= extent.index and without(extent.gaps, lost) == extent.gaps
 
 

@@ -8,12 +8,12 @@ from raftbook.basics.jobs import Job
 from raftbook.records.history.worker.limits import Limits
 from raftbook.records.history.worker.messages import (
     Fault,
-    Filled,
     FromHistory,
     JobResult,
     Missing,
     Notice,
     Progress,
+    SpaceUsed,
     frame,
 )
 
@@ -29,7 +29,7 @@ class Reporter:
     fault: str = ""
     """Why the history is unavailable. Empty while it works."""
     _failing: set[Job] = field(default_factory=set)
-    _filled: Filled = field(default=Filled(0.0))
+    _filled: SpaceUsed = field(default=SpaceUsed(0.0))
     _next_progress_at: float = 0.0
     _next_removals_at: float = 0.0
 
@@ -57,14 +57,14 @@ class Reporter:
             self._next_progress_at = now + _PROGRESS_S
             self.send(Progress())
 
-    def filled(self, filled: Filled) -> None:
+    def filled(self, filled: SpaceUsed) -> None:
         if filled != self._filled:
             self._filled = filled
             self.send(filled)
 
     def missing(self, missing: Missing) -> None:
         if missing.is_urgent:
-            self._filled = Filled(0.0)  # The node assumes a gap until the next report.
+            self._filled = SpaceUsed(0.0)  # The node assumes a gap until the next report.
         self.send(missing)
 
     def removals_if_due(self) -> None:

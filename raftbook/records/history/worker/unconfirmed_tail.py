@@ -20,7 +20,7 @@ from itertools import islice
 from raftbook.records.history.items import place_of
 from raftbook.records.history.proofs import proven_index
 from raftbook.records.history.store import Store
-from raftbook.records.history.worker.messages import Evidence, Found, Missing, Told, Witness
+from raftbook.records.history.worker.messages import AppliedEntries, Evidence, FileEnd, Missing, Witness
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import decode_trade, kind_of
 from raftbook.vocabulary.types import SECOND_NS
@@ -42,7 +42,7 @@ def witnesses_in(items: Iterable[bytes], *, may_have_steps: bool) -> Iterator[Wi
 class UnconfirmedTail:
     """Collects evidence of the log index up to which a history file found on disk matches this node's Raft log."""
 
-    found: Found
+    found: FileEnd
     evidence: Evidence | None = None
     lacks_room: bool = False
     """Whether an operation failed while the disk was nearly full.
@@ -58,7 +58,7 @@ class UnconfirmedTail:
     """Whether the file lacks an event that the node applied. If so, it has diverged, and waiting cannot help."""
     _has_asked_peers: bool = False
 
-    def told(self, store: Store, told: Told) -> None:
+    def told(self, store: Store, told: AppliedEntries) -> None:
         """Takes the node's first applied item that identifies its log, and searches the history file for it.
 
         If the file has that item, it matches the log up to the item's log index.

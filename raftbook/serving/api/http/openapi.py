@@ -23,7 +23,7 @@ from raftbook.serving.api.http.problem_codes import merged
 from raftbook.serving.api.reading.query import PATH_PARAMETERS, Parameter, Query
 from raftbook.serving.server.formats.media_types import CBOR, JSON
 from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
-from raftbook.vocabulary.command_bytes import _FIELDS_OF_LEGS
+from raftbook.vocabulary.command_bytes import FIELDS_OF_LEGS
 from raftbook.vocabulary.commands import TABLE, RaiseLevel
 from raftbook.vocabulary.records import Leg
 from raftbook.vocabulary.types import LegType, Role
@@ -66,7 +66,7 @@ def _having(*fields: str) -> Json:
 
 def _leg_of(op: LegType) -> Json:
     """Returns the constraint on the fields of a leg with this `op`, as `fault_of_leg` checks it."""
-    needed, allowed = _FIELDS_OF_LEGS[op]
+    needed, allowed = FIELDS_OF_LEGS[op]
     unset = {name: {"enum": [None, False]} for name in Leg._fields[2:] if name not in (*needed, *allowed)}
     given = {name: {"not": {"type": "null"}} for name in needed}
     leg: dict[str, Any] = {
