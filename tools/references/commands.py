@@ -18,7 +18,7 @@ _OF_TYPER: Final = ("help", "install_completion", "show_completion")
 _OF_CONNECTION: Final = [
     f"`--{name}`" for name in ("url", "api-key", "ca-file", "cert-file", "cert-key-file", "feed-url", "proxy")
 ]
-_SHARED_BY: Final = 6
+_SHARED_BY: Final = 3
 """An option of so many commands is explained once for all of them."""
 
 
@@ -29,7 +29,9 @@ def render() -> str:
     # As `raftbook --help` groups them.
     panels = {name: str(child.rich_help_panel or "Commands") for name, child in root.commands.items()}
     count = Counter(_row(option) for _, command in commands for option in _options(command))
-    shared = [row for row, times in count.items() if times >= _SHARED_BY]
+    # If an option has several meanings, only the most common one is shared.
+    usual = {row.split(" | ")[0]: row for row, _ in reversed(count.most_common())}.values()
+    shared = [row for row, times in count.items() if times >= _SHARED_BY and row in usual]
     lines = ["## Shared options", "", "| | |", "|---|---|", *shared, ""]
     lines += [f"The *options of a connection* are {', '.join(_OF_CONNECTION)}.", ""]
     for panel in dict.fromkeys(panels.values()):
@@ -59,7 +61,9 @@ def _section(name: str, command: Any, shared: list[str]) -> str:
     usage = " ".join([name, *(_usage(argument) for argument in arguments), *(["[OPTIONS]"] if options else [])])
     rows = [f"| {_choices(_metavar(argument))} | {_explained(argument)} |" for argument in arguments]
     rows += [_row(option) for option in options if _row(option) not in shared]
-    lines = [f"### {name}", "", _prose(inspect.cleandoc(command.help or "")), "", "```text", usage, "```", ""]
+    lines = [f"### {name}", "", _prose(inspect.cleandoc(command.help or "")), ""]
+    if arguments:
+        lines += ["```text", usage, "```", ""]
     if rows:
         lines += ["| | |", "|---|---|", *rows, ""]
     others = ", ".join(f"`{option.opts[0]}`" for option in options if _row(option) in shared)
@@ -109,7 +113,7 @@ def _choices(metavar: str) -> str:
 def _explained(parameter: Any) -> str:
     words = _in_cell(_prose(re.sub(r"\s+", " ", parameter.help or "").strip()))
     facts = []
-    if parameter.required:
+    if parameter.required and parameter.param_type_name == "option":  # The usage line says it of arguments.
         facts.append("required")
     default = parameter.default
     if isinstance(default, enum.Enum):
