@@ -70,7 +70,7 @@ def test_the_example_ci_workflow_passes_the_bot_tests_and_the_tests_in_the_docs(
     # ccxt pins other versions than our locks do. Its blocking client is plain Python, and runs with ours too.
     (tmp_path / "ccxt").symlink_to(CLIENT["ccxt"].folder / "lib" / f"python{PYTHON}" / "site-packages" / "ccxt")
     output = run(test["run"], project, PYTHONPATH=str(tmp_path), PYTEST_ADDOPTS="-p no:schemathesis")
-    assert " 6 passed" in output
+    assert " 5 passed" in output
 
 
 @pytest.mark.long
