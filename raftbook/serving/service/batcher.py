@@ -372,10 +372,10 @@ class CommandBatcher:
     def _take_reports(self, entered: _Entered, reports: Sequence[Report]) -> None:
         if not self._reported:
             # Send the answers from a separate callback, so that the node can finish its work on the log first.
-            asyncio.get_running_loop().call_soon(self._tell)
+            asyncio.get_running_loop().call_soon(self._send_reports)
         self._reported.append((entered, reports))
 
-    def _tell(self) -> None:
+    def _send_reports(self) -> None:
         reported, self._reported = self._reported, []
         answered: list[CommandRequest] = []
         for entered, reports in reported:
@@ -397,7 +397,7 @@ class CommandBatcher:
     # Answering commands that were not executed in time.
 
     def _give_up(self) -> None:
-        self._tell()
+        self._send_reports()
         now = asyncio.get_running_loop().time()
         for entered in list(self._entered.values()):
             self._give_up_overdue(entered, now)
