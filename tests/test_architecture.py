@@ -381,3 +381,15 @@ def test_only_compiled_files_import_for_type_checkers_and_only_the_others_import
         if any(map(is_lazy if is_compiled else imports_for_type_checkers, nodes_of(module.tree))):
             wrong.append(module.name)
     assert wrong == []
+
+
+def test_no_package_imports_a_name_lazily_that_one_of_its_modules_has_too():
+    """The import of that module would replace the name."""
+    hidden = [
+        f"{package.name}.{alias.name}"
+        for package in MODULES
+        for node in filter(is_lazy, package.tree.body)
+        for alias in node.names
+        if f"{package.name}.{alias.name}" in NAMES and getattr(node, "module", None) != package.name
+    ]
+    assert hidden == []

@@ -363,7 +363,9 @@ OutputOfNote = Annotated[
 ValidFor = Annotated[
     float | None,
     duration(
-        "--valid-for", "Refuse the command if it cannot be executed within this many seconds. Default: 5.", default=...
+        "--valid-for",
+        "Refuse the command if it does not reach the log within this many seconds. Default: 5.",
+        default=...,
     ),
 ]
 Symbol = Annotated[

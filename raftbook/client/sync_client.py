@@ -144,6 +144,7 @@ class SyncClient(Blocking[RaftbookClient], NamesRightCall):
     has_stamps: bool = same_as("_original")
     """Whether the current node last said that it accepts stamps: numbers that make any command safe to resend."""
     _runner: Runner = same_as("_thread")
+    """Reads `ThreadOfProcess._runner` at each use, so that a forked child gets its own."""
 
     @init_like(RaftbookClient)
     def __init__(self, *urls: Any, **settings: Any) -> None:

@@ -245,6 +245,9 @@ class Executor(StateReads):
         a repeated submission is skipped. A run (consecutive submissions of one origin) that starts beyond the next
         number is skipped too. In a cluster, the log repeats that run after the missing submission.
 
+        A divisible entry is *cut* once it has used up its work limit: its remaining commands are skipped, the result
+        `is_cut`, and the leader logs them again (sequencer.py).
+
         Raises LevelUnknownError at a command that raises the feature level beyond what this release knows. The exchange
         can then execute nothing more: a newer release has to repeat this entry from the state before it.
         """

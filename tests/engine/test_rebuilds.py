@@ -17,16 +17,16 @@ from tests.tiers import seeds
 pytestmark = pytest.mark.wide
 
 REBUILDS = {
-    "sessions.outbox": ("self._reports = self._reports[self._dropped :]", {}),
-    "sessions.request": ("self._known_terms.clear()", {"_MOST_TERMS": 2}),
-    "state.account_limits": ("self.used_until = self.in_use(time)", {"_SPARE_TIMES": 1}),
+    "fix_sessions.outbox": ("self._reports = self._reports[self._dropped :]", {}),
+    "fix_sessions.request": ("self._known_terms.clear()", {"_MOST_TERMS": 2}),
+    "book.account_limits": ("self.used_until = self.in_use(time)", {"_SPARE_TIMES": 1}),
     "state.event_writer": ("del book.trades[:-TRADES_KEPT]", {"TRADES_KEPT": 20}),
-    "state.level_tree": ("del children[WIDTH // 2 :]", {"WIDTH": 4}),
-    "state.registry": ("self._drop_emptied(self.accounts.pop(name))", {"IDLE_ACCOUNTS": 1}),
+    "book.level_tree": ("del children[WIDTH // 2 :]", {"WIDTH": 4}),
+    "book.registry": ("self._drop_emptied(self.accounts.pop(name))", {"IDLE_ACCOUNTS": 1}),
     "state.request": ("self._names.clear()", {"_MOST_NAMES": 2}),
-    "state.standing_trades": ("self.restore(out.getvalue()[-_KEPT_BYTES:])", {"_KEPT_BYTES": 20 * 16}),
-    "state.steady_dict": ("parts[place] | parts[place + 1]", {"PART": 4}),
-    "state.trail": ("group.nearest = [(", {}),
+    "book.standing_trades": ("self.restore(out.getvalue()[-_KEPT_BYTES:])", {"_KEPT_BYTES": 20 * 16}),
+    "book.steady_dict": ("parts[place] | parts[place + 1]", {"PART": 4}),
+    "book.trail": ("group.nearest = [(", {}),
     "trading.self_trade": ("heap = [_sort_key(own)", {"_SPARE_PLACES": 0}),
 }
 """By module: the last line with this text is in the rebuild, and these limits make it happen soon."""

@@ -1,4 +1,4 @@
-"""A Sender for HTTP. It packs commands into requests, and asks for the reports of pending ones. Pure."""
+"""A Sender for calls and pipelines. It packs commands into requests, and asks for pending reports. Pure."""
 
 from collections.abc import Sequence
 from enum import Enum, auto
@@ -59,7 +59,7 @@ class CallSettings(Struct, frozen=True, gc=False):
 
 
 class PlannedRequest(Struct):
-    """A planned HTTP request to `url`. It submits the commands, or asks for their reports.
+    """A request to `url` that submits the commands, or asks for their reports. One command may use a WebSocket.
 
     The node may wait `wait_s` for their execution. The answer counts as lost after `timeout_s`.
     """
@@ -83,7 +83,7 @@ class PlannedRequest(Struct):
 
 
 class BatchSender(Sender):
-    """Plans the HTTP requests of one call. The caller does the I/O.
+    """Plans the requests of one call or pipeline. The caller does the I/O, and chooses HTTP or a WebSocket.
 
     The caller runs at most one request of `next_post` and one of `next_follow` at a time, and passes each outcome to
     `heard`. If a command is given up, so are all later ones, since they must not run without it.

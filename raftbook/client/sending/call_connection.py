@@ -148,12 +148,15 @@ class CallConnection:
             self.task.cancel()
         for call in connection.waiting.values():
             call.waited_s += STEP_S
-            timeout_s = call.request.timeout_s
-            if call.waited_s >= timeout_s and (silent_s >= timeout_s or now >= call.sent_at + call.request.patience_s):
+            # A busy program has few steps, but its promises use the loop's time. After a step, the socket was read.
+            limit_s = call.request.timeout_s if silent_s >= call.waited_s else call.request.patience_s
+            is_overdue = call.waited_s >= STEP_S and now >= call.sent_at + limit_s
+            is_late = silent_s >= SUSPECT_S or (silent_s >= STEP_S and now >= call.sent_at + SUSPECT_S)
+            if is_overdue or min(call.waited_s, silent_s) >= call.request.timeout_s:
                 connection.end("no answer in time")
                 connection.abort("no answer in time")
                 return
-            if silent_s >= SUSPECT_S and len(call.nodes) > 1 and not call.has_moved:
+            if is_late and len(call.nodes) > 1 and not call.has_moved:
                 connection.probe(partial(self._leave_if_failed, connection, call.nodes))
 
     async def _leave_if_failed(self, connection: OrderConnection[_Call], nodes: Nodes) -> None:

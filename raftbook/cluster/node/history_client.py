@@ -26,7 +26,7 @@ from raftbook.basics.tasks import lasting
 from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.lookups import FindReferences, Items, Query
+from raftbook.records.history.lookups import FindBalances, FindLedger, FindReferences, Items, Query
 from raftbook.records.history.money.terms import look_up_terms
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.worker.messages import (
@@ -118,7 +118,7 @@ class _Asked:
     message: bytes
     answer: asyncio.Future[msgspec.Raw]
     timeout: asyncio.Timeout
-    patience_s: float
+    patience_s: float | None
     has_begun: bool = False
 
 
@@ -307,15 +307,17 @@ class HistoryClient:
     async def ask[AnswerT](self, query: Query, kind: type[AnswerT], *, timeout_s: float) -> AnswerT:
         """Send a query to the history, and return its answer as `kind`. It covers all applied entries that it needs.
 
-        Raises NotReadyError if the history neither answers nor searches for `timeout_s`, for example while it catches
-        up. The process then drops the query, as it does if the caller is cancelled.
+        Raises NotReadyError if no answer comes within `timeout_s`, for example while the history catches up. The
+        process then drops the query, as it does if the caller is cancelled. The sums of a ledger or of balances can
+        take long, so their time begins anew while the search goes on.
         """
         if not isinstance(query, FindReferences) or query.wanted_index > self._told_index:
             self._tell()
         self._queries += 1
         number, message = self._queries, frame(Ask(self._queries, query))
         answer: asyncio.Future[msgspec.Raw] = self._loop.create_future()
-        asked = self._asked[number] = _Asked(message, answer, asyncio.timeout(timeout_s), timeout_s)
+        patience_s = timeout_s if isinstance(query, FindLedger | FindBalances) else None
+        asked = self._asked[number] = _Asked(message, answer, asyncio.timeout(timeout_s), patience_s)
         self._write(message)
         try:
             async with asked.timeout:
@@ -463,7 +465,8 @@ class HistoryClient:
             for asked in map(self._asked.get, message.numbers):
                 if asked and not asked.answer.done():
                     asked.has_begun = True
-                    asked.timeout.reschedule(self._loop.time() + asked.patience_s)
+                    if asked.patience_s is not None:
+                        asked.timeout.reschedule(self._loop.time() + asked.patience_s)
         elif isinstance(message, EntriesReceived):
             self._ends = 0
             while self._waiting and self._waiting[0][0] <= message.index:

@@ -37,6 +37,7 @@ def transfer(state: State, command: Deposit | Withdraw | Transfer) -> None:
     log_index = writer.log_index if state.feature_level >= LEDGER_LEVEL else None
     op = _TYPES[type(command)]
     terms = command.account, command.reference, op, command.asset, amount, to_account
+    # After the terms: time, reason, detail, log_index, the digest `terms`, hold. `_new_tuple` fills in no defaults.
     asked = _new_tuple(IdempotencyRecord, (*terms, writer.time, None, None, log_index, None, None))
     finding = look_up(state, command, asked)
     if finding is not NEW and finding is not DUPLICATE:

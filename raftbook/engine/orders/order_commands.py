@@ -16,7 +16,8 @@ A command is checked in this order, and the first failed check gives the reason:
 A refused new order takes no order id, and its client order id stays free for an order with other content. It is
 remembered until its `not_after` has passed, so that no delayed copy is accepted later (refused_orders.py).
 
-Each function that carries out a command returns the order that it names.
+A function that carries out a command about one order returns that order. In `Order | bytes | None`, an Order is live
+or has just ended, bytes are an order that closed earlier (`State.closed_order` rebuilds it), and None is no order.
 """
 
 from typing import TYPE_CHECKING, Final

@@ -27,9 +27,10 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     head.py             what the file covers, and the transactions that change it
     retention.py        removes the oldest items
     upkeep.py           completes the index, and brings the file of an earlier release up to date
-    store.py            the database, made of these five parts
+    store.py            the database, made of the five files above
     salvage.py          reads the intact parts of a damaged file
     recovered.py        reads the intact parts of the output of SQLite's .recover
+    past_amounts.py     what accounts had at the end of a block
     ledger.py           the changes of an account's balances, and the balance after each
     lookups.py          the query and result types
     search/             runs the queries

@@ -371,3 +371,14 @@ async def test_a_stop_price_warning_is_the_same_over_http_and_websocket(trader, 
     async with open_stream(trader.url) as stream:
         answer = await stream.ask("replace", request_id=1, account="alice", client_order_id="b-3", stop_price="101")
     assert answer["report"]["warning"] == report["warning"]
+
+
+async def test_a_busy_program_leaves_a_silent_node_before_its_order_expires(trader, nodes):
+    loop = asyncio.get_running_loop()
+    trader._connection.calls.get()[nodes.first]._connection.stream._websocket.transport.pause_reading()
+    began, call = loop.time(), asyncio.create_task(trader.submit(new("a1")))
+    while not call.done():
+        await asyncio.sleep(0.05)
+        loop.stand_still(1)  # The program computes.
+    assert ((await call)["status"], trader.url) == ("accepted", nodes.second)
+    assert loop.time() - began < 6

@@ -197,7 +197,7 @@ def test_a_backup_retries_a_failed_read_and_omits_only_unreadable_data(node, tar
     with closing(Store(path, is_durable=False)) as live:
         live.add(18, [], bytes.fromhex(node.digests[18]))  # Only the write-ahead file has this.
         (page,) = live._connection.execute("SELECT rootpage FROM sqlite_master WHERE name = 'candles'").fetchone()
-        bad = (page - 1) * live.page_bytes
+        bad = (page - 1) * live.file.page_bytes
         manifest = create_backup(node.folder, target, *N1)
     assert manifest.checked.history == CheckedHistory(0, 18, (), is_damaged=failures > 1)
     assert verify_backup(target) == manifest

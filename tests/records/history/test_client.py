@@ -17,7 +17,7 @@ from raftbook.engine import Entry, Exchange, Run
 from raftbook.errors import NotReadyError
 from raftbook.formats.json import command_from_fields
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.lookups import FindExtent, Items
+from raftbook.records.history.lookups import FindBalances, FindExtent, Items
 from raftbook.records.history.worker import searches
 from raftbook.records.history.worker.messages import (
     Answered,
@@ -270,12 +270,15 @@ async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_it
             await call
 
 
-async def test_a_query_waits_beyond_its_timeout_while_its_search_goes_on():
+async def test_only_a_query_for_sums_waits_beyond_its_timeout_while_its_search_goes_on():
+    query = FindBalances(None, None, 1, 1, [], False, {})
     async with Keeper(SimpleNamespace(note=lambda _: None)) as keeper:
-        slow, stalled, unbegun = (asyncio.create_task(keeper.ask(FindExtent(), tuple, timeout_s=2)) for _ in range(3))
+        slow, stalled, unbegun = (asyncio.create_task(keeper.ask(query, tuple, timeout_s=2)) for _ in range(3))
+        urgent = asyncio.create_task(keeper.ask(FindExtent(), tuple, timeout_s=2))
         await keeper.say(seconds=1)
-        for numbers in ([1, 2], [1], [1], [1, 2, 3], [1]):
+        for numbers in ([1, 2, 4], [1, 4], [1, 4], [1, 2, 3, 4], [1, 4]):
             await keeper.say(Searching(numbers), seconds=1)
+        assert "takes too long" in str(urgent.exception())
         await keeper.say(Answered(1, msgspec.Raw(encode([7]))))
     assert await slow == (7,)
     for call, reason in ((stalled, "its search takes too long"), (unbegun, "it is still catching up")):

@@ -101,7 +101,6 @@ SEARCHES = {
     "/metrics": "has a line for each asset, which is little of its answer",
     "/v1/attention": "looks at each instrument, in slices",
     "/v1/needs": "looks at each instrument, in slices",
-    "/v1/ledger?account=alice&asset=A0&limit=5": "reads the balance of each asset that the account has",
     "/v1/orders/by-client-id/alice/none": "compares the id with at most 64 others",
     "/api/v3/openOrderList": "looks at the open orders of the account",
 }
