@@ -176,7 +176,7 @@ def test_an_import_with_pseudonyms_does_not_send_real_names_to_the_exchange(url,
     assert {one["account"] for one in json.loads(guess.stdout)["people"]}.isdisjoint(accounts)
     assert "nobody of" in names(key=other)[1]
     late = run("ranking", "--in", "USD", "--roster", roster, "--since", "2200-01-01").stderr
-    assert ("--since leaves no account" in late, "admin key" in late) == (True, False)
+    assert ("the ranking is empty, since every account" in late, "admin key" in late) == (True, False)
     assert key_name(jose, "José", "jose@example.edu", "") != people[0]["key_name"]
 
     roster.write_text(f"name,email,account\nJosé García,jose@example.edu,{jose}\nLate,,\n", encoding="utf-8")
