@@ -50,7 +50,6 @@ OF_THE_LOG: Final = ("sequence", "log_index", "timestamp", "made_at", "made_inde
 _UNCERTAIN: Final = (*OF_THE_LOG, "trade_id", "trailing_since")
 """Fields whose values depend on when a command enters the Raft log. A dry run does not print them."""
 _UNKNOWN_TO_A_DRY_RUN: Final = {
-    "reference": "which references were used before",
     "key_id": "the keys of the cluster",
     "node_id": "the nodes of the cluster",
 }
@@ -175,6 +174,8 @@ def in_words(outcome: Mapping[str, Any]) -> str:
         return "was submitted before: " + ", ".join(
             f"order {one.get('order_id', one['client_order_id'])} is {one['status']}" for one in orders
         )
+    if outcome["events"][0].get("duplicate"):
+        return "was done before, and would change nothing: " + "; ".join(map(event_line, outcome["events"]))
     if "orders" in outcome:
         return "; ".join(
             f"order {place} ({order['side']} {order['order_type']}): {_of_order(order, order, outcome['events'])}"

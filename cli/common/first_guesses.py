@@ -16,6 +16,7 @@ GUESSES: Final = {
     ("symbols", "markets"): "use `raftbook instruments`",
     ("depth", "price", "quote", "ticker", "book --symbol"): "use `raftbook book SYMBOL`",
     ("portfolio",): "use `raftbook balances`, or `raftbook positions` for contracts",
+    ("ledger", "statement", "history ledger"): "use `raftbook history export --what ledger --account ACCOUNT FILE`",
     ("serve", "run"): "use `raftbook node start --config single`",
     ("cluster start",): "start each node in its own terminal: `raftbook node start --config local-3 --id n1`",
     ("cluster init",): "use `raftbook init FOLDER`",

@@ -319,18 +319,18 @@ def feed_line(message: Json) -> str:
 _UNDONE: Final = Column("note", lambda row: next(filter(row.get, ("corrected", "refunded")), ""), rare=True)
 FILLS: Final = (
     Column("trade", "trade_id", right=True),
-    Column("time (UTC)", "timestamp", rank=1),
-    Column("account", "account", rank=2),
+    Column("time (UTC)", "timestamp", rank=4),
+    Column("account", "account", rank=1),
     Column("symbol", "symbol"),
     Column("side", "side"),
     Column("price", "price", right=True),
     Column("quantity", "quantity", right=True),
-    Column("fee", "fee", right=True, rank=1, rare=True),
-    Column("in", "fee_asset", rank=1, rare=True),
-    Column("", "liquidity", rank=2),
+    Column("fee", "fee", right=True, rank=2, rare=True),
+    Column("fee asset", "fee_asset", rank=2, rare=True),
+    Column("role", "liquidity", rank=5),
     _UNDONE,
-    Column("order", "order_id", right=True, rank=1),
-    Column("client order id", "client_order_id", rank=3),
+    Column("order", "order_id", right=True, rank=3),
+    Column("client order id", "client_order_id", rank=6),
 )
 SETTLEMENTS: Final = (
     Column("time (UTC)", "timestamp", rank=2),
@@ -340,7 +340,7 @@ SETTLEMENTS: Final = (
     Column("price", "price", right=True, rank=1),
     Column("got", "amount", right=True),
     Column("profit", "profit", right=True),
-    Column("in", "asset", rank=1),
+    Column("asset", "asset", rank=1),
     Column("corrected to", "corrected_price", right=True, rare=True),
     _UNDONE,
 )

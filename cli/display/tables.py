@@ -105,6 +105,15 @@ class FittingTable:
         yield from _with_rows(table, zip(*(cells[place] for place in shown), strict=True), console, options)
 
 
+def table_of_account(
+    title: str, columns: Iterable[Column], account: str | None
+) -> Callable[[Iterable[Json]], FittingTable]:
+    """Returns a maker of a table. If the user has named an `account`, the title has it, and no column does."""
+    if account is None:
+        return partial(FittingTable, title, columns)
+    return partial(FittingTable, f"{title} of {account}", [one for one in columns if one.content != "account"])
+
+
 def _with_rows(
     table: Table, rows: Iterable[Sequence[_Content]], console: Console, options: ConsoleOptions
 ) -> RenderResult:

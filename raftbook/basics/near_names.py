@@ -1,7 +1,7 @@
 """Finds the names that a user may have meant. Pure."""
 
 import difflib
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -22,6 +22,26 @@ def nearest(name: str, known: Iterable[str]) -> list[str]:
         compared = islice((candidate for candidate in folded if candidate[:1] == wanted[:1]), MOST_COMPARED)
     matches = difflib.get_close_matches(wanted, list(compared), n=3, cutoff=0.5)
     return [candidate for match in matches for candidate in folded[match]][:3]
+
+
+def slips(name: str, characters: str) -> Iterator[str]:
+    """Yields typos of the name: in another case, or with one character swapped, left out, added or changed."""
+    yield from (name.lower(), name.upper(), name.capitalize())
+    splits = [(name[:place], name[place:]) for place in range(len(name) + 1)]
+    for head, tail in splits:
+        yield from (head + tail[1:2] + tail[:1] + tail[2:], head + tail[1:])
+    for head, tail in splits:
+        for character in characters:
+            yield from (head + character + tail, head + character + tail[1:])
+
+
+def one_typo_away(names: Iterable[str], known: Iterable[str]) -> dict[str, str]:
+    """Maps each name that is one typo away from a known name to that name. Case does not count. O(names + known)."""
+    patterns: dict[str, str] = {}
+    for other in known:
+        lower = other.lower()
+        patterns |= dict.fromkeys((lower, *(f"{lower[:at]}?{lower[at + 1 :]}" for at in range(len(lower)))), other)
+    return {name: patterns[slip] for name in names for slip in slips(name.lower(), "?") if slip in patterns}
 
 
 def check_symbol(symbol: str, known: Iterable[str]) -> None:

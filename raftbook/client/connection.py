@@ -48,6 +48,7 @@ lazy from raftbook.client.values.documents import Cluster, ReadOptions, Report
 
 READ_WAIT_S: Final = 5.0
 """The longest time that a read waits for its node to reach the requested log index."""
+DRY_RUN_WAIT_S: Final = 120.0
 
 
 class ClusterConnection:
@@ -240,6 +241,12 @@ class ClusterConnection:
     async def ask(self, path: str, parameters: dict[str, str], wait_s: float = 0.0) -> Answer:
         """Sends a GET request to the nodes that are known so far."""
         return await read_anywhere(self.http, self.nodes, path, parameters, timeout_s=self.timeout_s, wait_s=wait_s)
+
+    async def rehearse(self, path: str, body: bytes) -> Answer:
+        """Asks any node what the commands in `body` would do. The answer is linearizable."""
+        await self.choose_node()
+        ask = partial(read_anywhere, self.http, self.nodes, timeout_s=self.timeout_s)
+        return await ask(path, {"consistency": "linearizable"}, wait_s=DRY_RUN_WAIT_S, body=body)
 
     async def send_once(self, method: str, path: str, parameters: dict[str, str]) -> Any:
         """Sends a request that must not run twice, and returns the document of its answer."""

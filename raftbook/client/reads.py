@@ -16,7 +16,6 @@ from raftbook.client.paging import Limit
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import another_may_serve
 from raftbook.client.sending.own_account import lacks_account
-from raftbook.client.transport.search import read_anywhere
 from raftbook.client.values.answers import Answer, document_of
 from raftbook.client.values.arguments import (
     NumberLike,
@@ -80,7 +79,6 @@ DIGEST_WAIT_S: Final = 600.0
 ORDERS_PER_PAGE: Final = 10_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """The most rows that a node returns for each side of a book, by market data level."""
-DRY_RUN_WAIT_S: Final = 120.0
 PAST_BALANCES_WAIT_S: Final = 60.0
 DRY_RUN_ROWS: Final = 1_000_000
 _ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "ledger": "LedgerLine", "holds": "Hold"}
@@ -475,10 +473,8 @@ class Reads(Connected):
                 as_document(document)  # It raises, unless None has a meaning in this command.
             if self._connection.own.given is not None and lacks_account(as_document(document)):
                 document["account"] = self._connection.own.given
-        body, fresh = msgspec.json.encode(documents, enc_hook=plain), {"consistency": "linearizable"}
-        await (connection := self._connection).choose_node()
-        ask = partial(read_anywhere, connection.http, connection.nodes, timeout_s=connection.timeout_s)
-        return documents_of(await ask("/v1/dry-run", fresh, wait_s=DRY_RUN_WAIT_S, body=body))
+        body = msgspec.json.encode(documents, enc_hook=plain)
+        return documents_of(await self._connection.rehearse("/v1/dry-run", body))
 
     async def positions(
         self,

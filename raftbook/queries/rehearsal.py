@@ -2,14 +2,15 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from raftbook.engine.exchange import Exchange
 from raftbook.engine.instrument.amounts import decimal_text
 from raftbook.formats.json import Json, event_to_json
 from raftbook.queries import State
 from raftbook.queries.adjustments import warning_of_dividends
-from raftbook.vocabulary.commands import Command, Entry, Run
+from raftbook.queries.references import answer_to, is_held
+from raftbook.vocabulary.commands import OF_MONEY, Capture, Command, Entry, Release, Run
 
 _ORIGIN: Final = "dry-run"
 
@@ -36,6 +37,25 @@ def rehearse(state: State, commands: Sequence[Command], now: int, *, is_copy: bo
         elif warnings := [*filter(None, (warning_of_dividends(_Copy(exchange), command), _of_debts(exchange, events)))]:
             outcome["warning"] = "\n".join(warnings)
         yield outcome
+
+
+def repeats_among(state: State, commands: Sequence[Any]) -> tuple[State, dict[int, Command]]:
+    """Returns a small state on which to rehearse the payments whose references are used, and those by position.
+
+    Such a payment moves nothing, so its answer depends only on the assets and on its reference. O(commands + assets).
+    """
+    exchange, repeats = Exchange(feature_level=state.exchange.feature_level), {}
+    exchange.funds.assets.update(state.exchange.funds.assets)
+    for place, one in enumerate(commands):
+        if not isinstance(one, OF_MONEY) or (
+            isinstance(one, Capture | Release) and is_held(state, one.account, one.reference)
+        ):
+            continue
+        if (known := answer_to(state, one.account, one.reference)) is not None:
+            exchange.references.remember(known)
+        if known is not None or one.found_terms is not None:
+            repeats[place] = one
+    return _Copy(exchange), repeats
 
 
 def _of_debts(exchange: Exchange, events: list[Json]) -> str | None:

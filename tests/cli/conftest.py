@@ -21,8 +21,7 @@ def _commands_are_built_once():
     load, built = RootGroup._load, {}
 
     def load_once(group, name):
-        key = name, group.rich_markup_mode
-        return built.get(key) or built.setdefault(key, load(group, name))
+        return built.get(name) or built.setdefault(name, load(group, name))
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(RootGroup, "_load", load_once)

@@ -1,6 +1,8 @@
 """A dry run refuses what the real run refuses, and counts what the real run counts."""
 
 import json
+import os
+from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -9,6 +11,7 @@ from typer.testing import CliRunner
 
 from cli.common.obstacles import check_cluster
 from cli.main import app
+from raftbook.engine.state.state import State
 from raftbook.errors import RaftbookError
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.types import Role
@@ -78,7 +81,13 @@ def test_a_dry_run_checks_blocked_accounts_and_assets_even_if_the_market_uses_no
     with served_node(*before) as url:
         tried, real = both(url, lines(new("a", account="eve"), deposit))
     assert outcomes(tried) == outcomes(real) == ["account_blocked", "accepted"]
-    assert "does not know which references were used before" in tried.stderr
+    assert "references" not in tried.stderr
+
+
+def test_a_dry_run_gives_each_warning_once(both):
+    with served_node() as url:
+        tried, _ = both(url, lines(*({"op": "revoke_key", "key_id": name} for name in ("nokey001", "nokey002"))))
+    assert tried.stderr.count("does not know the keys") == 1
 
 
 def payment(op, account, reference, **fields):
@@ -143,13 +152,101 @@ def payroll(*payees):
     return PAYROLL + "".join(f"boss,{name},EUR,1,r{number}\n" for number, name in enumerate(payees))
 
 
-def test_a_mistyped_payee_gets_a_warning_in_both_dry_and_real_runs(both):
+def reports(result):
+    names = ("status", "reason", "detail")
+    found = map(json.loads, result.stdout.splitlines())
+    return [(*map(one.get, names), [event.get("duplicate") for event in one["events"]]) for one in found]
+
+
+@pytest.mark.parametrize("key", [ADMIN, key_of(Role.MONEY, "money001")], ids=["admin", "one account"])
+def test_a_dry_run_knows_which_payments_ran_before(both, monkeypatch, key):
+    monkeypatch.setattr("cli.extras.files.dry_run._PER_LOOKUP", 2)
+    first = f"{PAYROLL}boss,alice,EUR,800,paid\nboss,alice,EUR,1,changed\nboss,alice,EUR,500,refused\n"
+    again = first.replace("alice,EUR,1,", "zoe,EUR,1,") + "boss,alice,EUR,99,new\nboss,alice,EUR,1,too-much\n"
+    with served_node(*EMPLOYED, creation_of(key_of(Role.MONEY, "money001"), "boss"), admin=ADMIN) as url:
+        both(url, first, "--op transfer", key)
+        tried, real = both(url, again, "--op transfer", key)
+        in_words, _ = both(url, first, "--op transfer -o table", key)
+    assert outcomes(tried) == [
+        "accepted",
+        "duplicate_reference",
+        "insufficient_funds",
+        "accepted",
+        "insufficient_funds",
+    ]
+    assert reports(tried) == reports(real)
+    assert "1 had been done before and would not count again, 1 would be accepted, 3 would be rejected" in tried.stderr
+    assert in_words.stdout.startswith("line 2 was done before, and would change nothing: transfer boss 800.00 EUR")
+
+
+def test_a_dry_run_knows_which_lists_and_holds_ran_before(both):
+    holds = [payment("hold", "ann", name, asset="USD", amount="2") for name in ("ended", "open")]
+    first = lines(FROM_EVE, *holds, payment("capture", "ann", "ended"))
+    more = lines(payment("release", "ann", "ended"), payment("withdraw", "ann", "open", **FIVE))
+    with served_node(*FUNDED) as url:
+        both(url, first)
+        tried, real = both(url, first + more + lines(payment("capture", "ann", "open")))
+    assert outcomes(tried) == [*4 * ["accepted"], "hold_ended", "duplicate_reference", "accepted"]
+    assert reports(tried) == reports(real)
+
+
+@pytest.mark.parametrize(
+    "more", [(), [payment("correct_payment", None, "fix", from_account="boss", to_account="alice")]]
+)
+def test_a_dry_run_knows_payments_that_only_the_history_remembers(both, monkeypatch, more):
+    monkeypatch.setattr(State, "most_references", 10)
+    paid = [payment("withdraw", "boss", f"w{number}", asset="EUR", amount="30") for number in range(30)]
+    rest = {"asset": "EUR", "amount": "1", "explanation": "It makes a node try the file.", "allow_debt": True}
+    fixes = [{name: value for name, value in (one | rest).items() if value} for one in more]
+    with served_node(*EMPLOYED, *paid) as url:
+        tried, real = both(url, lines(paid[0], paid[1] | {"amount": "1"}, *fixes))
+    assert outcomes(tried)[:2] == ["accepted", "duplicate_reference"]
+    assert reports(tried) == reports(real)
+
+
+def test_a_payee_that_is_one_typo_from_a_known_account_is_doubtful(both):
+    text = payroll("alice", "alcie", "zoe", "Boss", "alicia")
     with served_node(*EMPLOYED) as url:
-        tried, real = both(url, payroll("alice", "alcie"), "--op transfer")
+        tried, real = both(url, text, "--op transfer")
+        allowed = both(url, text, "--op transfer --allow-doubtful")
+    assert (tried.exit_code, real.exit_code, real.stdout) == (2, 2, "")
+    assert [json.loads(line)["line"] for line in tried.stdout.splitlines()] == [3, 5]
+    assert "orders, line 3: the exchange has not seen the account alcie; did you mean alice? The same" in real.stderr
+    assert "Nothing was submitted; correct the table, or add --allow-doubtful" in real.stderr
+    for result in allowed:
+        assert (outcomes(result), result.stderr.count("has not seen")) == (["accepted"] * 5, 4)
+
+
+TO_ALCIE = lines(payment("transfer", "boss", "r", asset="EUR", amount="1", to_account="alcie"))
+
+
+def test_a_mistyped_payee_in_json_lines_gets_only_a_warning(both):
+    with served_node(*EMPLOYED) as url:
+        tried, real = both(url, TO_ALCIE)
     for result in (tried, real):
-        assert (result.exit_code, result.stderr.count("has not seen")) == (0, 1)
-        assert "orders, line 3: the exchange has not seen the account alcie; did you mean alice?" in result.stderr
+        assert result.exit_code == 0
+        assert "orders, line 1: the exchange has not seen the account alcie; did you mean alice?" in result.stderr
     assert tried.stderr.endswith("without commands that arrive first\n")
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "exit_code"),
+    [
+        (payroll("alice", "alcie"), "--op transfer", 2),
+        (payroll("alice", "alcie"), "--op transfer --dry-run", 2),
+        (payroll("alice", "alcie"), "--op transfer --allow-doubtful", 0),
+        (TO_ALCIE, "--dry-run", 0),
+    ],
+)
+def test_the_payees_of_a_pipe_are_checked_if_it_is_read_to_its_end_first(monkeypatch, text, options, exit_code):
+    reading, writing = os.pipe()
+    with os.fdopen(writing, "w") as pipe:
+        pipe.write(text)
+    monkeypatch.setattr("cli.extras.files.bulk_submission.opened", lambda _: nullcontext(reading))
+    with os.fdopen(reading), served_node(*EMPLOYED) as url:
+        result = CliRunner().invoke(app, f"submit --file - --url {url} {options}")
+    assert (result.exit_code, "accepted" in result.stdout) == (exit_code, exit_code == 0)
+    assert "the exchange has not seen the account alcie; did you mean alice?" in result.stderr
 
 
 def test_many_new_payees_give_few_warnings(both, monkeypatch):
@@ -161,14 +258,13 @@ def test_many_new_payees_give_few_warnings(both, monkeypatch):
         assert "lines 12, 13, 14, 15, 16 and 26 more: these payees may be new too" in result.stderr
 
 
-def test_a_typo_is_found_among_more_payees_than_can_be_looked_up(both, monkeypatch):
-    monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", 20)
-    staff = [f"n{n}" for n in range(40)]
-    with served_node(*EMPLOYED, *(EMPLOYED[1] | {"account": name} for name in staff)) as url:
-        results = both(url, payroll(*staff, "alcie"), "--op transfer")
-    for result in results:
-        assert "line 42: the exchange has not seen the account alcie" in result.stderr
-        assert (result.stderr.count("has not seen"), "may be new" in result.stderr) == (1, False)
+def test_typos_are_found_among_more_new_payees_than_can_be_looked_up(both, monkeypatch):
+    monkeypatch.setattr("cli.extras.files.payees._MOST_LOOKUPS", 2)
+    with served_node(*EMPLOYED) as url:
+        tried, real = both(url, payroll(*(f"n{n}" for n in range(40)), "alcie", "alic", "alicex"), "--op transfer")
+    assert [json.loads(line)["line"] for line in tried.stdout.splitlines()] == [42, 43, 44]
+    assert (real.exit_code, real.stdout) == (2, "")
+    assert "line 42: the exchange has not seen the account alcie" in real.stderr
 
 
 def test_a_key_for_some_accounts_does_not_learn_which_payees_exist(both):

@@ -5,9 +5,12 @@ import re
 import shlex
 
 import pytest
+from rich.console import Console
 from typer.testing import CliRunner
 
 from cli.common.first_guesses import GUESSES
+from cli.display.render import FILLS
+from cli.display.tables import table_of_account
 from cli.extras.demo.command import next_command
 from cli.main import app
 from tests.cli.served_node import served_node
@@ -94,11 +97,34 @@ def test_submit_help_lists_order_options_before_file_options():
     assert options.index("--price") < options.index("--file")
 
 
-@pytest.mark.parametrize("command", ["", "submit"])
-def test_terminal_help_shows_no_value_type_for_boolean_flags(command, monkeypatch):
-    monkeypatch.setattr(app, "rich_markup_mode", "markdown")
-    text = run(f"{command} --help").stdout
-    assert ("╭" in text, "bool" in text) == (True, False)
+@pytest.mark.parametrize("command", ["", "submit", "match", "history export", "transfer-list"])
+def test_help_shows_no_python_types(command):
+    assert not re.search(r"<(bool|str|path|list|file)", run(f"{command} --help").stdout)
+
+
+def test_help_cuts_no_name_and_no_value():
+    text = run("submit --help").stdout
+    assert "--self-trade-prevention none|cancel_newest|cancel_oldest|cancel_both|decrement_and_cancel\n" in text
+
+
+def test_an_unreadable_date_shows_how_to_write_one():
+    assert "write a date such as 2026-12-01" in run("balances --before 08.01.2027").stderr
+
+
+def test_match_advises_none_of_its_own_options_that_it_lacks(tmp_path):
+    for text in ("account,asset,amount,reference\nann,EUR,5,r\n", "Kunde,Betrag,Beleg\nann,5,r\n"):
+        (tmp_path / "pay.csv").write_text(text)
+        said = run(f"match {tmp_path / 'pay.csv'}").stderr
+        assert said.count("--op") == said.count("`raftbook submit --op`") == 1
+
+
+def test_a_narrow_table_of_fills_keeps_the_fee_and_the_order_and_names_the_account_once():
+    fill = {"trade_id": 1, "timestamp": 10**18, "account": "alice", "symbol": "BTC-USDT", "side": "buy"}
+    fill |= {"price": "60000.00", "quantity": "0.0100", "fee": "0.60", "fee_asset": "USDT", "order_id": 4711}
+    screen = Console(width=80, record=True)
+    screen.print(table_of_account("fills", FILLS, "alice")([fill]))
+    text = screen.export_text()
+    assert (text.count("alice"), "0.60" in text, "USDT  │" in text, "4711" in text) == (1, True, True, True)
 
 
 def test_the_demos_next_command_works_without_raftbook_on_the_path(tmp_path, monkeypatch):

@@ -159,7 +159,7 @@ def test_the_command_line_shows_the_balances_before_a_time():
         rows = run("balances", "--before", str(paid_at), "-o", "csv").splitlines()
         assert rows == ["account,asset,balance", "7,GOLD,100", "7,ORE,3"]
         table = run("balances", "--before", str(paid_at + 1), "-o", "table")
-        assert re.findall(r"\w+", table) == ["balances", "account", "asset", "balance", "7", "GOLD", "100"]
+        assert re.findall(r"\w+", table.partition("UTC")[2]) == ["account", "asset", "balance", "7", "GOLD", "100"]
 
 
 def test_the_command_line_pays_a_hold_in_parts_and_finds_them(tmp_path):
@@ -181,5 +181,7 @@ def test_the_command_line_pays_a_hold_in_parts_and_finds_them(tmp_path):
         assert "hold_not_open" in run("transfer-list", "capture deal", "--reference", "late")
         assert re.match("deal of 7: released .* transfer 7 20 GOLD .* to 8 from the hold deal$", run("payment", "deal"))
         assert re.match(r"late of 7: refused at .* UTC \(hold_not_open", run("payment", "late"))
-        assert run("payment", "never") == "never of 7: not found"
+        assert re.match("never of 7: not found .* another account made, add --owner", run("payment", "never"))
+        assert "add --owner" not in run("payment", "never", "--owner", "8")
+        assert "balances before 1999-12-01 00:00:00 UTC" in run("balances", "--before", "1999-12-01")
         assert "has not seen the account 77" in run("payment", "deal", "--owner", "77")

@@ -27,7 +27,7 @@ from cli.display.spreadsheet import (
     format_of,
     print_rows,
 )
-from cli.display.tables import FittingTable, Json
+from cli.display.tables import FittingTable, Json, table_of_account
 from cli.display.venue import TRANSFERS
 from raftbook.vocabulary.commands import WaiveReferences
 lazy from cli.extras.follow.copier import Copier
@@ -109,7 +109,7 @@ def fills(
     )
     _tell_empty_period(from_time, to_time)
     _tell_latest(found, limit)
-    print_result(found, output, partial(FittingTable, "fills", FILLS), partial(print_rows, FILL_COLUMNS))
+    print_result(found, output, table_of_account("fills", FILLS, account), partial(print_rows, FILL_COLUMNS))
 
 
 @app.command()
@@ -146,7 +146,7 @@ def settlements(
     )
     _tell_empty_period(from_time, to_time)
     _tell_latest(found, limit)
-    table = partial(FittingTable, "settlements", SETTLEMENTS)
+    table = table_of_account("settlements", SETTLEMENTS, account)
     print_result(found, output, table, partial(print_rows, SETTLEMENT_COLUMNS))
 
 

@@ -10,11 +10,11 @@ from cli.common import options
 from cli.common.access import Access, own_words_for_gaps, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.common.submission import submit_and_report, submits, with_plain_numbers
-from cli.display.errors import WrongUsageError, tell_gap
+from cli.display.errors import WrongUsageError, tell, tell_gap
 from cli.display.output import print_result, wants_table
 from cli.display.render import ASSETS, BALANCES, payment_lines
 from cli.display.spreadsheet import BALANCE_COLUMNS, HOLD_COLUMNS, MONEY_COLUMNS, POSITION_COLUMNS, print_rows
-from cli.display.tables import FittingTable
+from cli.display.tables import FittingTable, utc_time
 from cli.display.venue import HOLDS, MONEY, POSITIONS
 from raftbook.vocabulary.commands import AddAsset, Capture, Deposit, Hold, Release, Transfer, TransferList, Withdraw
 lazy from raftbook.client import Payment, RaftbookClient
@@ -69,7 +69,8 @@ def balances(
         ),
     )
     count = None if before is None else 3  # The history does not tell what was held.
-    table = partial(FittingTable, "balances", BALANCES[:count])
+    title = "balances" if before is None else f"balances before {utc_time(before).removesuffix('.000000')} UTC"
+    table = partial(FittingTable, title, BALANCES[:count])
     print_result(found, output, table, partial(print_rows, BALANCE_COLUMNS[:count]))
 
 
@@ -212,6 +213,8 @@ def payment(
         found = talk(access, look_up)
     tell_gap(found.get("complete_from", 0))
     print_result(dict(found), output, payment_lines)
+    if found["status"] == "not_found" and owner is None:
+        tell("a reference belongs to the payer; for a payment that another account made, add --owner ACCOUNT")
 
 
 submits(

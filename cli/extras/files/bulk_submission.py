@@ -13,7 +13,7 @@ import stat
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -41,7 +41,7 @@ from cli.extras.files.order_file import (
     read_command,
     share_id,
 )
-from cli.extras.files.payees import warn_of_payees
+from cli.extras.files.payees import check_payees
 from cli.extras.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.line_numbers import lines_named
@@ -129,27 +129,37 @@ def commands_of(
     decimals: NodeDecimals,
     lost_answers: LostAnswers,
     retry_s: float = 0,
+    *,
+    is_dry: bool = False,
 ) -> Iterator[tuple[AsyncIterator[FileCommand | Json], int | None]]:
     """Opens `file` and yields (its commands, ready to send; their count, or None for a pipe). Dry runs use this too.
 
     Raises WrongUsageError if the file is refused as a whole.
     """
     name = _name_of(file)
+
+    def check(payees: Mapping[str, int]) -> None:
+        check_payees(name, payees, access, refuses_typos=reader.is_table_of_payments and not options.allow_doubtful)
+
     with opened(file) as descriptor, SpooledTemporaryFile(MEMORY_BYTES) as rows:
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
-            lines = lines_of_file(name, descriptor, decimals, options.reader(decimals, is_live=False))
-            order_file = OrderFile(name, lines, rows, batch=options.batch or "", decimals=decimals)
+            reader = options.reader(decimals, is_live=False)
+            lines = lines_of_file(name, descriptor, decimals, reader)
+            order_file = OrderFile(
+                name, lines, rows, batch=options.batch or "", decimals=decimals, from_line=options.from_line
+            )
             if order_file.has_orders and not options.resume:
                 commands = (_with_account(one, decimals) for one in order_file.commands(options.from_line))
                 refuse_repeats(name, commands, access, retry_s)
-            payees = {payee: line for payee, line in order_file.payees.items() if line >= options.from_line}
-            warn_of_payees(name, payees, access)
+            check(order_file.payees)
             yield _from_file(order_file.commands(options.from_line), decimals), order_file.count
         elif options.batch is None and not options.resume:
-            arriving = lines_of_pipe(name, descriptor, decimals, options.reader(decimals, is_live=True))
-            yield _from_pipe(arriving, options.from_line, lost_answers, decimals, retry_s), None
+            reader = options.reader(decimals, is_live=True)
+            arriving = lines_of_pipe(name, descriptor, decimals, reader)
+            entries = _from_pipe(arriving, options.from_line, lost_answers, decimals, retry_s)
+            yield _with_checked_payees(entries, lambda: is_dry or reader.is_table_of_payments, check), None
         else:
             option = "--resume" if options.resume else "--batch"
             raise WrongUsageError(
@@ -354,6 +364,23 @@ async def _from_pipe(
             yield refusal(line.number, error)
             continue
         yield await retried(partial(with_account, command), retry_s)
+
+
+async def _with_checked_payees(
+    entries: AsyncIterator[FileCommand | Json], may_wait: Callable[[], bool], check: Callable[[dict[str, int]], None]
+) -> AsyncIterator[FileCommand | Json]:
+    """Holds the entries of a pipe back until its end, and checks their payees, unless somebody waits for each."""
+    held, payees = [], dict[str, int]()
+    async for entry in entries:
+        if not may_wait():
+            yield entry
+            continue
+        held.append(entry)
+        if isinstance(entry, FileCommand):
+            payees |= {payee: entry.line for payee in entry.payees if payee not in payees}
+    await asyncio.to_thread(check, payees)
+    for entry in held:
+        yield entry
 
 
 def refusal(line: int, error: InvalidCommandError) -> Json:

@@ -182,10 +182,10 @@ def _tell_notes(name: str, reader: OrderFileReader) -> None:
 
 
 class UnreadableLinesError(WrongUsageError):
-    """Raised when a file is refused as a whole. `faults` has (line number, error) for each unreadable line."""
+    """Raised when a file is refused as a whole. `faults` has (line number, error) for each line at fault."""
 
-    def __init__(self, name: str, faults: list[tuple[int, InvalidCommandError]]) -> None:
-        super().__init__(_explained(name, faults))
+    def __init__(self, message: str, faults: list[tuple[int, InvalidCommandError]]) -> None:
+        super().__init__(message)
         self.faults = faults
 
 
@@ -193,7 +193,14 @@ class OrderFile:
     """The checked commands of a file, in order and with their client ids."""
 
     def __init__(
-        self, name: str, lines: Iterable[Line], rows: IO[bytes], *, batch: str = "", decimals: Decimals | None = None
+        self,
+        name: str,
+        lines: Iterable[Line],
+        rows: IO[bytes],
+        *,
+        batch: str = "",
+        decimals: Decimals | None = None,
+        from_line: int = 1,
     ) -> None:
         """Reads and checks all lines. `rows` is an empty file that holds the commands until they are sent.
 
@@ -201,7 +208,7 @@ class OrderFile:
         """
         self.count, self.has_orders = 0, False
         self.payees: dict[str, int] = {}
-        """The first line that pays each account."""
+        """The first line that pays each account, from `from_line` on."""
         self._batch = batch
         self._rows = rows
         self._order_lines: dict[int, int] = {}
@@ -215,7 +222,7 @@ class OrderFile:
                 continue
             self.count += 1
             self.has_orders |= command.document["op"] in ID_FIELDS
-            for payee in command.payees:
+            for payee in command.payees if line.number >= from_line else ():
                 self.payees.setdefault(payee, line.number)
             if line.order_line:
                 self._order_lines[line.number] = line.order_line
@@ -224,7 +231,7 @@ class OrderFile:
             row = _encoder.encode((command.line, command.order_key, command.has_empty_account, command.document))
             self._rows.write(row.replace(b"\n", b" ") + b"\n")  # An array may be written over several lines.
         if faults:
-            raise UnreadableLinesError(name, faults)
+            raise UnreadableLinesError(_explained(name, faults), faults)
         self._equal_after = Counter(key for key, following in pairwise(sorted(keys)) if key == following)
 
     def commands(self, first_line: int = 1) -> Iterator[FileCommand]:

@@ -1,44 +1,71 @@
-"""Warns of a file's payees that the exchange has not seen, since a mistyped name is paid as a new account.
+"""Checks a file's payees that the exchange has not seen, since a mistyped name is paid as a new account.
 
 The reports of a file are fetched later, and such reports have no warnings. So this asks a node before anything is sent.
 """
 
+import re
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Final
 
 from cli.common.access import Access, talk
 from cli.display.errors import tell
+from cli.extras.files.order_file import UnreadableLinesError
 from raftbook.basics.line_numbers import lines_named
+from raftbook.basics.near_names import one_typo_away
 from raftbook.client import RaftbookClient
-from raftbook.errors import RaftbookError
+from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
 
 _MOST_LOOKUPS: Final = 200
 """Up to this many payees are looked up one by one. For more, one list of all balances rules out most of them."""
 _MOST_NAMED: Final = 10
+_SUGGESTED: Final = re.compile(r"(?:mean|or) ([^ ?]+)")
+_NO_ANSWER: Final = (403, 404)
+"""The statuses that a key for some accounts and a gateway get. Neither can learn which accounts exist."""
 
 
-def warn_of_payees(name: str, payees: Mapping[str, int], access: Access) -> None:
-    """`payees` has the first line that pays each account. A key for some accounts may not ask, and gets no warning."""
-    with suppress(RaftbookError):  # The file itself may still be allowed.
-        for warning in talk(access, lambda client: _warnings(client, payees)) if payees else ():
-            tell(f"warning: {name}, {warning}")
+def check_payees(name: str, payees: Mapping[str, int], access: Access, *, refuses_typos: bool) -> None:
+    """Warns of unseen payees. `payees` has the first line that pays each account.
+
+    With `refuses_typos`, raises UnreadableLinesError if one of them is one typo away from a known account.
+    """
+    try:
+        warnings, typos, unchecked = talk(access, lambda client: _look_up(client, payees)) if payees else ({}, {}, [])
+    except RaftbookError as error:
+        if refuses_typos and not (isinstance(error, ProblemError) and error.status in _NO_ANSWER):
+            raise
+        return  # The file itself may still be allowed.
+    if refuses_typos and typos:
+        faults = [(payees[one], InvalidCommandError(typos[one])) for one in payees if one in typos]
+        (first, fault), *others = faults
+        more = f" The same doubt holds for {lines_named([line for line, _ in others])}." if others else ""
+        raise UnreadableLinesError(
+            f"{name}, line {first}: {fault}{more} Nothing was submitted; correct the table, or add --allow-doubtful to "
+            "open new accounts with these names",
+            faults,
+        )
+    for payee in [*warnings][:_MOST_NAMED]:
+        tell(f"warning: {name}, line {payees[payee]}: {warnings[payee]}")
+    if rest := [*warnings][_MOST_NAMED:] + unchecked:
+        lines = lines_named(sorted(payees[payee] for payee in rest))
+        tell(f"warning: {name}, {lines}: these payees may be new too; compare them with `raftbook balances`")
 
 
-async def _warnings(client: RaftbookClient, payees: Mapping[str, int]) -> list[str]:
-    unchecked = [*payees]
-    warnings: list[str] = []
-    for count in range(_MOST_LOOKUPS):
-        # The list of balances may be long. A file of new accounts has its warnings before it is needed.
-        if count == _MOST_NAMED > len(warnings) and len(payees) > _MOST_LOOKUPS:
-            with_money = {balance["account"] for balance in await client.balances()}
-            unchecked = [payee for payee in unchecked if payee not in with_money]
-        if not unchecked or len(warnings) == _MOST_NAMED:
-            break
-        payee = unchecked.pop(0)
-        if warning := (await client.account(payee, ended=0)).get("warning"):
-            warnings.append(f"line {payees[payee]}: {warning}")
-    if unchecked:
-        lines = lines_named([payees[payee] for payee in unchecked])
-        warnings.append(f"{lines}: these payees may be new too; compare them with `raftbook balances`")
-    return warnings
+async def _look_up(
+    client: RaftbookClient, payees: Mapping[str, int]
+) -> tuple[dict[str, str], dict[str, str], list[str]]:
+    """Returns the warnings by unseen payee, those about likely typos, and the payees that were not looked up."""
+    names, meant = [*payees], dict[str, str]()
+    if len(names) > _MOST_LOOKUPS:
+        await client.account(names[0], ended=0)  # Fails early at a gateway.
+        with_money = {balance["account"] for balance in await client.balances()}
+        names = [name for name in names if name not in with_money]
+        meant = one_typo_away(names, sorted(with_money)) if names else {}
+        names.sort(key=lambda name: name not in meant)
+    warnings, typos, unchecked = {}, {}, names[_MOST_LOOKUPS:]
+    for name in names[:_MOST_LOOKUPS]:
+        if warning := (await client.account(name, ended=0)).get("warning"):
+            warnings[name] = warning
+            if other := meant.get(name) or one_typo_away([name], _SUGGESTED.findall(warning)).get(name):
+                typos[name] = f"the exchange has not seen the account {name}; did you mean {other}?"
+    typos |= {name: f"{name} has no balance; did you mean {meant[name]}?" for name in unchecked if name in meant}
+    return warnings, typos, unchecked

@@ -104,7 +104,11 @@ class ShardHandlers(ForwardingHandlers):
             (self._list, (), (AdjustmentHandlers.list_questions,)),
             (self._dry_run, (), (AdjustmentHandlers.dry_run,)),
             (self._ask_a_node, (), (AdjustmentHandlers.list_adjustments, AdjustmentHandlers.dry_run_many)),
-            (self._ask_a_node, (), (HoldHandlers.list_holds, HoldHandlers.list_ended_holds)),
+            (
+                self._ask_a_node,
+                (),
+                (HoldHandlers.list_holds, HoldHandlers.list_ended_holds, PaymentHandlers.list_repeats),
+            ),
             (self._alive, (), (ClusterHandlers.alive,)),
             (self._no_fix, (), tuple(vars(FixSessionHandlers).values())),
         ]

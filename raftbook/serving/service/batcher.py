@@ -24,7 +24,7 @@ from raftbook.serving.server.formats.problems import draining_problem, unexpecte
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.feeds.alarm import Alarm
 from raftbook.serving.service.node import Service
-from raftbook.serving.service.reference_search import prepare_waiver, to_search, with_searches
+from raftbook.serving.service.reference_search import prepare_waiver, searched, to_search, with_searches
 from raftbook.serving.service.request import SUBMISSION_WAIT_S, Answer, CommandRequest, refused
 from raftbook.serving.service.stamping import Stamping, admission_refusal
 from raftbook.serving.service.trade_terms import with_trade_terms
@@ -123,9 +123,8 @@ async def _submit_together(
     if WaiveReferences in map(type, commands):
         commands = [await _with_waiver_prepared(service, caller, command, stamp) for command in commands]
         until = await _wait_to_enter(service, caller, wait_s)  # Asking the members does not use up the wait.
-    if places := to_search(service, commands):
-        searched = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
-        commands = [searched.get(at, command) for at, command in enumerate(commands)]
+    if to_search(service, commands):
+        commands = await searched(service, commands)
         caller.check_current()
         check_not_draining(service)
     stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
@@ -305,13 +304,13 @@ class CommandBatcher:
         if places:
             payments = [requests[at] for at in places]
             try:
-                searched = await with_searches(self._service, [request.command for request in payments])
+                found = await with_searches(self._service, [request.command for request in payments])
             except Exception as error:  # noqa: BLE001 (it is the answer)
                 self._answer(refused(payments, error))
                 failed = set(places)
                 return [request for at, request in enumerate(requests) if at not in failed]
             for at, request in enumerate(payments):
-                request.command = searched[at]
+                request.command = found[at]
         return requests
 
     def _enter(self, requests: list[CommandRequest]) -> None:

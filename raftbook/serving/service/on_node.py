@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Final, cast
+from typing import Any, Final, cast
 
 from raftbook.errors import (
     BusyError,
@@ -47,7 +47,7 @@ from raftbook.serving.service.money_warnings import other_spelling
 from raftbook.serving.service.node import Service
 from raftbook.serving.service.payees import NewPayees
 from raftbook.serving.service.reads import Reads
-from raftbook.serving.service.reference_search import Whereabouts, whereabouts_of
+from raftbook.serving.service.reference_search import Whereabouts, searched, whereabouts_of
 from raftbook.serving.service.report_warnings import MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
@@ -228,6 +228,9 @@ class NodeExchangeService(ExchangeService):
         completed = await with_trade_terms(self._node_service, command, lookups)
         caller.check_current()  # The key may have been revoked meanwhile.
         return completed
+
+    async def searched(self, commands: Sequence[object]) -> list[Any]:
+        return await searched(self._node_service, commands)
 
     async def whereabouts_of(self, account: str, reference: str, wait_s: float) -> Whereabouts:
         return await whereabouts_of(self._node_service, account, reference, wait_s)

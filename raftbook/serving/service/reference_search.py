@@ -61,6 +61,14 @@ async def with_searches(service: Service, commands: Sequence[Any]) -> list[Any]:
     return [_with(one, searched_index, value) for one, value in zip(commands, found, strict=True)]
 
 
+async def searched(service: Service, commands: Sequence[Any]) -> list[Any]:
+    """Returns all the commands, with a search in each payment that needs one. Raises NotReadyError."""
+    if not (places := to_search(service, commands)):
+        return [*commands]
+    found = dict(zip(places, await with_searches(service, [commands[at] for at in places]), strict=True))
+    return [found.get(at, command) for at, command in enumerate(commands)]
+
+
 def _with(command: Any, searched_index: int, found: int | HoldRecord | None) -> Any:
     if not isinstance(found, HoldRecord):
         return command._replace(searched_index=searched_index, found_terms=found)

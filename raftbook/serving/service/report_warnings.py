@@ -5,13 +5,13 @@ command is executed, and its report gets a `warning`. Warnings are computed from
 the log. Those about orders are in order_warnings.py, and those about assets and holds in money_warnings.py.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
 from itertools import chain, islice
 from string import ascii_letters, digits
 from typing import Final, cast
 
-from raftbook.basics.near_names import MOST_COMPARED, nearest
+from raftbook.basics.near_names import MOST_COMPARED, nearest, slips
 from raftbook.formats.json.admission import FUNDING, funded_by
 from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
 from raftbook.queries import State
@@ -137,20 +137,9 @@ class KnownAccounts:
         """
         registry = self._exchange.registry
         pools: tuple[Collection[str], ...] = (registry.accounts, registry.closed.by_account, self._of_keys)
-        slips = dict.fromkeys(_slips(name)) if sum(map(len, pools)) > MOST_COMPARED else {}
-        candidates = chain((slip for pool in pools for slip in slips if slip in pool), *pools)
+        typos = dict.fromkeys(slips(name, _CHARACTERS)) if sum(map(len, pools)) > MOST_COMPARED else {}
+        candidates = chain((slip for pool in pools for slip in typos if slip in pool), *pools)
         return nearest(name, [other for other in dict.fromkeys(islice(candidates, MOST_COMPARED)) if other in self])
-
-
-def _slips(name: str) -> Iterator[str]:
-    """Yields typos of the name: in another case, or with one character swapped, left out, added or changed."""
-    yield from (name.lower(), name.upper(), name.capitalize())
-    splits = [(name[:place], name[place:]) for place in range(len(name) + 1)]
-    for head, tail in splits:
-        yield from (head + tail[1:2] + tail[:1] + tail[2:], head + tail[1:])
-    for head, tail in splits:
-        for character in _CHARACTERS:
-            yield from (head + character + tail, head + character + tail[1:])
 
 
 class _Spellings:

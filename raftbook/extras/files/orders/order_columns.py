@@ -56,7 +56,7 @@ _TERMS: Final = Words(
 )
 """Matches column names and cell values that may change how an order trades, such as `IOC` or `post only`."""
 _LABELS: Final = (None, "account", "symbol", "order_id", "client_order_id")
-_FOR_PAYMENTS: Final = "for payments, add --op with deposit, withdraw or transfer"
+_FOR_PAYMENTS: Final = "for payments, use `raftbook submit --op` with deposit, withdraw or transfer"
 _NUMBERS_LEFT: Final = (
     "numbers may change an order, so name such a column with --column FIELD=NAME, or delete it if it is no part of one"
 )

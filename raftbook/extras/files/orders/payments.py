@@ -99,7 +99,9 @@ class PaymentTable:
                 f"no column holds the {' or the '.join(missing)}; add it, or name it with {how}; {columns}"
             )
         if self._op is None and "op" not in self._places:
-            raise InvalidCommandError(f"no column says what the rows do; add --op with {_EXPECTED_OP}, or a column op")
+            raise InvalidCommandError(
+                f"no column says what the rows do; add a column op with {_EXPECTED_OP}, or use `raftbook submit --op`"
+            )
         if others := [at for at in range(len(names)) if at not in known and any(row.cell(at) for row in self._rows)]:
             called = " or ".join(repr(names[at] or at + 1) for at in others)
             raise InvalidCommandError(

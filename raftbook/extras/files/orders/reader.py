@@ -81,6 +81,8 @@ class OrderFileReader:
         """
         self.notes: list[str] = []
         """Messages for the user about skipped or doubtful input. Complete after `finish`."""
+        self.is_table_of_payments = False
+        """Whether the input has turned out to be such a table. It is set before the first line is returned."""
         self._defaults = defaults or {}
         self._is_live = is_live
         self._is_replay = is_replay
@@ -246,6 +248,7 @@ class OrderFileReader:
         as_order = dict(self._named).keys() & {"symbol", "side", "price", *WITH_SIDE}
         if not (self._has_payments or (has_payments(sheet) and not as_order)):
             return self._table(sheet, notes).lines()
+        self.is_table_of_payments = True
         named = named_columns(self._columns, payment_field, ", ".join(FIELDS))
         lines = PaymentTable(sheet, notes, named, self._op).lines(self._check_payment)
         return _all_or_none(lines) if self._is_live else lines

@@ -82,6 +82,13 @@ class DryRunReport(TypedDict):
     events: list[Event]
 
 
+class Repeat(TypedDict):
+    """The report that the payment at this `position` of the request would get. Positions count from 0."""
+
+    position: int
+    report: DryRunReport
+
+
 class TradeTerms(TypedDict):
     """The trade that would be taken back."""
 

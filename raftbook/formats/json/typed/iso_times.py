@@ -19,6 +19,9 @@ _WHOLE: Final = re.compile(r"[0-9]{1,19}", re.ASCII)
 _DATE: Final = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", re.ASCII)
 _FRACTION: Final = re.compile(r"([T ][0-9]{2}:?[0-9]{2}:?[0-9]{2})[.,]([0-9]+)", re.ASCII | re.IGNORECASE)
 _EXAMPLE: Final = "write a time such as 2026-11-30T16:00:00Z, or nanoseconds since the epoch"
+_OF_BOUND: Final = (
+    "write a date such as 2026-12-01, a time such as 2026-11-30T16:00:00Z, or nanoseconds since the epoch"
+)
 
 
 @lru_cache(maxsize=16)  # The rows of a log entry have the same time.
@@ -29,7 +32,7 @@ def iso_time(timestamp: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
-def parse_time(text: str) -> int:
+def parse_time(text: str, example: str = _EXAMPLE) -> int:
     """Nanoseconds since the epoch, from an ISO 8601 time with its offset, or from the number itself.
 
     A date alone is refused: for an order that expires, it may mean the start or the end of the day. Raises ValueError,
@@ -38,7 +41,7 @@ def parse_time(text: str) -> int:
     if _WHOLE.fullmatch(text):
         return int(text)
     if _DATE.fullmatch(text):
-        raise ValueError(f"'{text}' has no time of day and no time zone; {_EXAMPLE}")
+        raise ValueError(f"'{text}' has no time of day and no time zone; {example}")
     fraction = _FRACTION.search(text)
     digits = fraction[2] if fraction else ""
     if len(digits) > 9:
@@ -46,13 +49,13 @@ def parse_time(text: str) -> int:
     try:
         time = datetime.fromisoformat(_FRACTION.sub(r"\1", text, count=1))
     except ValueError as error:
-        raise ValueError(f"'{text}' is not a time; {_EXAMPLE}") from error
+        raise ValueError(f"'{text}' is not a time; {example}") from error
     if time.tzinfo is None:
-        raise ValueError(f"'{text}' has no time zone; {_EXAMPLE}")
+        raise ValueError(f"'{text}' has no time zone; {example}")
     # The fraction of a second was removed above. So any fraction left belongs to the hours or minutes, and Python has
     # misread it as a fraction of a second.
     if time.microsecond:
-        raise ValueError(f"'{text}' is not a time; {_EXAMPLE}")
+        raise ValueError(f"'{text}' is not a time; {example}")
     return (time - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(seconds=1) * _NS_PER_S + int(digits.ljust(9, "0"))
 
 
@@ -66,8 +69,8 @@ def parse_bound(text: str) -> int:
         if mistake := mistaken_unit(int(text)):
             raise ValueError(mistake)
         if int(text) > MAX_INTEGER:
-            raise ValueError(f"'{text}' is not a time; {_EXAMPLE}")
-    return max(0, min(parse_time(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text), MAX_INTEGER))
+            raise ValueError(f"'{text}' is not a time; {_OF_BOUND}")
+    return max(0, min(parse_time(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text, _OF_BOUND), MAX_INTEGER))
 
 
 def mistaken_unit(number: int) -> str:

@@ -184,6 +184,7 @@ class AdjustmentHandlers(Handlers):
         )
         if any(isinstance(command, _OF_CLUSTER) for command in commands):
             malformed("op", "a dry run cannot change the nodes or the feature level; leave such commands out")
+        commands = await service.searched(commands)
         now, warnings = reads.log_time_now, ReportWarnings(reads, caller, commands)
         warnings.look_at_receivers()
 

@@ -1,24 +1,34 @@
-"""The endpoint that says what became of one payment. It asks the exchange first, and then the history."""
+"""The endpoints that say what became of payments. They ask the exchange first, and then the history."""
 
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Raw
 from starlette.requests import Request
 
+from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.formats.json import Json, documents, record_to_json
 from raftbook.formats.json.report_text import event_text
 from raftbook.queries.references import answer_to
+from raftbook.queries.rehearsal import rehearse, repeats_among
 from raftbook.records.history.items import decode_hold
 from raftbook.records.history.lookups import Find, Page
-from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
+from raftbook.serving.api.http import problem_codes
+from raftbook.serving.api.http.endpoint import MANY, Copy, Endpoint, Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.http.history import OF_ACCOUNT, OWNER, REFERENCE, of_payment
-from raftbook.serving.api.reading.query import Query, settle_read
+from raftbook.serving.api.reading.body import command_reader, read_array
+from raftbook.serving.api.reading.query import READ_PARAMETERS, Query, settle_read
 from raftbook.serving.server.formats.slices import Items
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.vocabulary.codes import HOLD_CHANGED, TRANSFERRED
 from raftbook.vocabulary.event_bytes import kind_of, of_kind
+from raftbook.vocabulary.types import Role
 
 _MOST_ROWS: Final = 10_000
+_COST_OF_REPEAT: Final = 10
+"""Rehearsing a payment or a leg takes as long as reading this many orders."""
+_PER_REQUEST: Final = 10
+"""Looking up this many payments counts as one request in the rate limits."""
 _REFERENCE: Final = REFERENCE._replace(description="The reference of the payment.", required=True)
 
 
@@ -60,3 +70,41 @@ class PaymentHandlers(Handlers):
         if page.complete_from and may_lack:
             payment["complete_from"] = page.complete_from
         return HttpAnswer(payment, log_index)
+
+    @Endpoint(
+        "POST",
+        "/v1/repeats",
+        (list[documents.Repeat],),
+        "History",
+        query=READ_PARAMETERS,
+        command=MANY,
+        example=[{"op": "withdraw", "account": "alice", "asset": "USD", "amount": "5", "reference": "payout-7"}],
+        problems=(problem_codes.READING, problem_codes.WITH_BODY),
+        role=Role.MONEY,
+        has_log_index=True,
+    )
+    async def list_repeats(self, request: Request, query: Query) -> Copy:
+        """Which of these payments have a used reference, and the reports that they would get. This changes nothing.
+
+        It leaves out commands that are malformed, or that the key may not send.
+        """
+        service, caller = self._service, caller_of(request.scope)
+        await settle_read(service, query)
+        commands: list[object] = []
+        for one in await read_array(request, service.limits, command_reader(service, caller)):
+            commands.append(None)
+            if not isinstance(one, InvalidCommandError):
+                with suppress(ProblemError):
+                    caller.check_command(one)
+                    commands[-1] = one
+        caller.count_batch(len(commands) // _PER_REQUEST)
+        commands = await service.searched(commands)
+        log_index, now = self._reads.state.index, self._reads.log_time_now
+        small, repeats = repeats_among(self._reads.state, commands)
+
+        def make() -> list[Json]:
+            reports = rehearse(small, [*repeats.values()], now, is_copy=True)
+            return [{"position": place, "report": report} for place, report in zip(repeats, reports, strict=True)]
+
+        size = sum(1 + len(getattr(one, "legs", ())) for one in repeats.values())
+        return Copy(_COST_OF_REPEAT * size, lambda: log_index, make)

@@ -58,11 +58,11 @@ def test_a_table_may_mix_the_kinds_of_payments():
 @pytest.mark.parametrize(
     ("data", "options", "words"),
     [
-        ("account,asset,amount,reference\nann,EUR,5,r\n", {}, "add --op"),
+        ("account,asset,amount,reference\nann,EUR,5,r\n", {}, "or use `raftbook submit --op`"),
         ("to_account,asset,amount,reference\nann,EUR,5,r\n", {"op": "transfer"}, "no column holds the account"),
         ("account,asset,amount\nann,EUR,5\n", {"op": "deposit"}, "no column holds the reference"),
         ("account,asset,amount,reference,fee\nann,EUR,5,r,1\n", {"op": "deposit"}, "no place for 'fee'"),
-        ("Kunde,Betrag,Beleg\nann,5,r\n", {}, "for payments, add --op"),
+        ("Kunde,Betrag,Beleg\nann,5,r\n", {}, "for payments, use `raftbook submit --op`"),
         ("account,to_account,asset,amount,reference\nann,bob,EUR,5,r\n", {"op": "deposit"}, "give --op transfer"),
         (NAMES + "deposit,,EUR,5,r\n", {}, "account: missing"),
         (NAMES + "deposit,ann,EUR,5,nan\n", {}, "means a missing value"),
@@ -103,7 +103,7 @@ def test_a_file_is_paid_once_and_its_export_is_refused(tmp_path):
     file.write_text("account,asset,amount,reference\n" + "".join(f'm{n},EUR,"1,500",opening\n' for n in range(9)))
     with served_node({"op": "add_asset", "asset": "EUR", "decimals": 2}) as url:
         tried = run("submit", "--file", file, "--op", "deposit", "--dry-run").stderr
-        assert (tried.count("references were used"), "log index 0" in tried) == (1, False)
+        assert ("references" in tried, "log index 0" in tried) == (False, False)
         assert "9 accepted" in run("submit", "--file", file, "--op", "deposit").stderr
         assert "9 duplicate" in run("submit", "--file", file, "--op", "deposit").stderr
         assert run("balances", "-o", "csv").stdout.count(",1500.00,0.00") == 9

@@ -69,6 +69,7 @@ NEEDED = {
     "GET /v1/ended-holds": Role.READ,
     "GET /v1/past-balances": Role.READ,
     "GET /v1/payment": Role.READ,
+    "POST /v1/repeats": Role.MONEY,
     "GET /v1/instruments": Role.READ,
     "GET /v1/instruments/{symbol}/payout": Role.READ,
     "GET /v1/instruments/{symbol}/schedule": Role.READ,
