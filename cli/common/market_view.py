@@ -26,6 +26,7 @@ from raftbook.vocabulary.commands import (
     AddQuestion,
     Capture,
     Command,
+    Deposit,
     Hold,
     NewList,
     Release,
@@ -122,7 +123,8 @@ async def view_for(client: RaftbookClient, commands: Sequence[Command]) -> Marke
     """Fetches the part of the market that these commands can affect."""
     cluster: Mapping[str, Any] = await client.cluster()
     parts = [part for command in commands for part in (command, *getattr(command, "legs", ()))]
-    accounts = {str(account) for part in parts if (account := getattr(part, "account", None)) is not None}
+    # The result of a deposit does not depend on its account.
+    accounts = {name for one in parts if not isinstance(one, Deposit) and (name := getattr(one, "account", None))}
     traders = [] if all(isinstance(command, OF_MONEY) for command in commands) else sorted(accounts)
     orders: list[Any] = []
     for account in traders:
