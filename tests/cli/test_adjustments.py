@@ -73,10 +73,10 @@ def test_a_dry_run_of_a_file_agrees_with_the_real_run(run, tmp_path):
     ]
     (tmp_path / "undo.jsonl").write_text("\n".join(map(json.dumps, lines)))
     run("question settle RACE --winner BEN --yes")
-    for _ in range(2):  # The second time, most of it was done before.
+    for words in ("line 14 would be done", "line 14 was done before"):
         before = run("correct list").stdout
         dry = run("submit --file undo.jsonl --dry-run")
-        assert "line 14 would be done" in run("submit --file undo.jsonl --dry-run -o table").stdout
+        assert words in run("submit --file undo.jsonl --dry-run -o table").stdout
         assert run("correct list").stdout == before
         real = run("submit --file undo.jsonl")
         tried, done = ([*map(json.loads, one.stdout.splitlines())] for one in (dry, real))
