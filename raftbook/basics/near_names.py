@@ -9,6 +9,7 @@ from raftbook.errors import ProblemError
 
 MOST_COMPARED: Final = 64
 """The maximum number of names compared. Each may block the loop for 50 µs, and any client can trigger a search."""
+_NO_DIGITS: Final = str.maketrans("", "", "0123456789")
 
 
 def nearest(name: str, known: Iterable[str]) -> list[str]:
@@ -36,12 +37,16 @@ def slips(name: str, characters: str) -> Iterator[str]:
 
 
 def one_typo_away(names: Iterable[str], known: Iterable[str]) -> dict[str, str]:
-    """Maps each name that is one typo away from a known name to that name. Case does not count. O(names + known)."""
+    """Maps each name that is one typo away from a known name to that name. Case does not count. O(names + known).
+
+    Names that differ only in digits are not typos, since each new numbered account is that near to an old one.
+    """
     patterns: dict[str, str] = {}
     for other in known:
         lower = other.lower()
         patterns |= dict.fromkeys((lower, *(f"{lower[:at]}?{lower[at + 1 :]}" for at in range(len(lower)))), other)
-    return {name: patterns[slip] for name in names for slip in slips(name.lower(), "?") if slip in patterns}
+    near = ((name, patterns[slip]) for name in names for slip in slips(name.lower(), "?") if slip in patterns)
+    return {name: other for name, other in near if name.translate(_NO_DIGITS) != other.translate(_NO_DIGITS)}
 
 
 def check_symbol(symbol: str, known: Iterable[str]) -> None:

@@ -217,6 +217,13 @@ def test_a_payee_that_is_one_typo_from_a_known_account_is_doubtful(both):
         assert (outcomes(result), result.stderr.count("has not seen")) == (["accepted"] * 5, 4)
 
 
+def test_the_next_numbered_payee_gets_only_a_warning(both):
+    with served_node(*EMPLOYED) as url:
+        both(url, payroll("user1041"), "--op transfer")
+        for result in both(url, payroll("user1042").replace(",r0", ",s0"), "--op transfer"):
+            assert (outcomes(result), "has not seen the account user1042" in result.stderr) == (["accepted"], True)
+
+
 TO_ALCIE = lines(payment("transfer", "boss", "r", asset="EUR", amount="1", to_account="alcie"))
 
 
