@@ -390,16 +390,18 @@ def hints_of(record: type) -> Mapping[str, Any]:
 
 def fields_of(command: type) -> tuple[Field, ...]:
     """The fields of a class of commands, in their order in the log."""
-    found = []
-    for name, declared in hints_of(command).items():
-        hint, is_optional = without_none(declared)
-        kind, added = _kind_of(hint), added_in(hint)
-        if added is not None and isinstance(kind, Flag):
-            kind = Flag(is_true_or_unset=True)
-        if added is not None and isinstance(kind, Text | Whole):
-            hint = Annotated[hint, schema(kind)]
-        found.append(Field(name, kind, is_optional, hint, added))
-    return tuple(found)
+    return tuple(_field(command, name) for name in hints_of(command))
+
+
+@cache
+def _field(command: type, name: str) -> Field:
+    hint, is_optional = without_none(hints_of(command)[name])
+    kind, added = _kind_of(hint), added_in(hint)
+    if added is not None and isinstance(kind, Flag):
+        kind = Flag(is_true_or_unset=True)
+    if added is not None and isinstance(kind, Text | Whole):
+        hint = Annotated[hint, schema(kind)]
+    return Field(name, kind, is_optional, hint, added)
 
 
 def added_in(declared: Any) -> Added | None:

@@ -18,8 +18,9 @@ from raftbook.client.transport.health import SUSPECT_S, leave_if_failed, not_rea
 from raftbook.client.transport.http import MAX_REQUESTS, HttpExchange
 from raftbook.client.transport.stream_connection import encoded, open_connection
 from raftbook.errors import InvalidCommandError, ProblemError, RaftbookError
-from raftbook.formats.json import MAX_COMMAND_JSON_BYTES, OPERATIONS
+from raftbook.vocabulary.commands import COMMANDS
 lazy from raftbook.client.values.documents import Report
+lazy from raftbook.formats.json import MAX_COMMAND_JSON_BYTES
 
 IDLE_S: Final = 10.0
 """A WebSocket without commands is closed after this time. At most one is opened to each node within this time."""
@@ -32,11 +33,13 @@ _BLOCKED_S: Final = 0.05
 
 The program may have blocked the loop, which then has not noticed that the node closed the connection.
 """
-_OPERATIONS: Final = frozenset(OPERATIONS) - {"correct_trade"}
+_OPERATIONS: Final = frozenset(COMMANDS) - {"correct_trade"}
 """While a node looks up the trade of a correction, it holds up the later commands of that connection."""
 _ENVELOPE: Final = frozenset({"request_id", "stamp", "wait", "wait_s"})
-_MOST_BYTES: Final = MAX_COMMAND_JSON_BYTES - 200
-"""The largest command that leaves room for the fields of `_ENVELOPE` in a message."""
+_ENVELOPE_BYTES: Final = 200
+"""The room that a command must leave for the fields of `_ENVELOPE` in a message."""
+
+type _Result = Report | RaftbookError
 
 
 class _Call(Struct):
@@ -47,7 +50,7 @@ class _Call(Struct):
 
     request: PlannedRequest
     nodes: Nodes
-    answer: asyncio.Future[Report | RaftbookError]
+    answer: asyncio.Future[_Result]
     sent_at: float
     waited_s: float = -STEP_S
     """The time since it was sent, in whole steps of the connection's timer."""
@@ -205,6 +208,6 @@ def _form_of(command: Outgoing, is_binary: bool) -> Form | None:
     if not (is_binary or command.stamp is not None) or not _ENVELOPE.isdisjoint(document):
         return None
     try:
-        return document if len(encoded(document)) <= _MOST_BYTES else None
+        return document if len(encoded(document)) + _ENVELOPE_BYTES <= MAX_COMMAND_JSON_BYTES else None
     except InvalidCommandError:
         return None

@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
+from functools import cache
 from typing import Any, Final, TypeAlias, cast
 from urllib.parse import quote
 
@@ -16,11 +17,11 @@ from raftbook.client.values.plain_values import is_frame, plain, plain_fields, r
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
 from raftbook.formats.json.form_reader import id_in_list
-from raftbook.formats.json.forms import FORMS
 from raftbook.formats.json.typed.iso_times import parse_bound
 from raftbook.formats.json.typed.spellings import field_named
 from raftbook.vocabulary.commands import Command
 from raftbook.vocabulary.stamps import Stamp
+lazy from raftbook.formats.json.forms import FORMS
 
 type CommandLike = Command | Mapping[str, object]
 """A command as a mapping of its JSON fields, or as a value of `raftbook.vocabulary.commands`."""
@@ -37,8 +38,6 @@ DeadlineLike: TypeAlias = int | str | datetime
 ID_FIELDS: Final = {"new": "client_order_id", "new_list": "client_list_id"}
 """Maps an `op` to the id field by which the exchange recognizes a resent order or list."""
 
-_FIELDS: Final = {"op"}.union(*(form.__struct_fields__ for form in FORMS.values()))
-_ORDER_FIELDS: Final = frozenset(FORMS["new"].__struct_fields__) - {"side"}
 _PRICES: Final = ("price", "stop_price", "trailing_percent", "peg")
 _DECIDE_THE_TYPE: Final = frozenset({"order_type", "spend", "proceeds"})
 type _Fields = Mapping[str, object]
@@ -97,15 +96,25 @@ def _document(command: _Fields, new_id: Callable[[], str], with_ids: Callable[[_
     return {**document}  # A copy: the caller may reuse its dict while this command waits.
 
 
+@cache
+def _all_fields() -> frozenset[str]:
+    return frozenset({"op"}).union(*(form.__struct_fields__ for form in FORMS.values()))
+
+
+@cache
+def _order_fields() -> frozenset[str]:
+    return frozenset(FORMS["new"].__struct_fields__) - {"side"}
+
+
 def new_order(side: str, symbol: str, fields: Mapping[str, object]) -> dict[str, object]:
     """Builds the new order of `buy` or `sell`. Without an `order_type`, the given prices decide the type.
 
     Raises TypeError for an unknown field, and for a price of None that would make it a market order.
     """
     # Refuse unknown fields. Otherwise a misspelled price would make a market order.
-    if unknown := sorted(fields.keys() - _ORDER_FIELDS):
-        near = nearest(field_named(unknown[0]) or unknown[0], _ORDER_FIELDS)
-        hint = f"did you mean {near[0]}?" if near else f"an order has {', '.join(sorted(_ORDER_FIELDS))}"
+    if unknown := sorted(fields.keys() - _order_fields()):
+        near = nearest(field_named(unknown[0]) or unknown[0], _order_fields())
+        hint = f"did you mean {near[0]}?" if near else f"an order has {', '.join(sorted(_order_fields()))}"
         raise TypeError(f"{unknown[0]}: unknown argument; {hint}")
     if fields.get("account", UNSET) is None:
         raise TypeError(_NO_ACCOUNT)
@@ -189,7 +198,7 @@ def is_lazy(value: object) -> bool:
 
 
 def _rows_if_frame[Commands](commands: Commands) -> Commands:
-    return cast("Commands", rows_of(commands, _FIELDS)) if is_frame(commands) else commands
+    return cast("Commands", rows_of(commands, _all_fields())) if is_frame(commands) else commands
 
 
 def shortened(value: object) -> str:
@@ -204,7 +213,7 @@ def _in_own_names(command: Mapping[str, object]) -> Mapping[str, object]:
     and the node's answer says what is wrong.
     """
     op = command.get("op")
-    if isinstance(op, str) and op in OPERATIONS and command.keys() <= _FIELDS:
+    if isinstance(op, str) and op in OPERATIONS and command.keys() <= _all_fields():
         return command
     try:
         own = fields_from_json(dumps(command))
