@@ -111,10 +111,10 @@ def spinner(what: str) -> AbstractContextManager[object]:
 
 
 @contextmanager
-def progress_bar(what: str, total: int | None) -> Iterator[Callable[[], None]]:
-    """Shows a progress bar if standard error is a terminal. Yields a function that moves it on by one."""
+def progress_bar(what: str, total: int | None) -> Iterator[Callable[..., None]]:
+    """Shows a progress bar if standard error is a terminal. Yields a function that moves it on, by default by one."""
     if not sys.stderr.isatty():
-        yield lambda: None
+        yield lambda _steps=1: None
         return
 
     class Rate(ProgressColumn):
@@ -128,7 +128,7 @@ def progress_bar(what: str, total: int | None) -> Iterator[Callable[[], None]]:
         progress.add_task(what, total=total)
         (task,) = progress.tasks
 
-        def advance() -> None:
-            task.completed += 1  # The bar is drawn ten times a second, in a thread of its own.
+        def advance(steps: int = 1) -> None:
+            task.completed += steps  # The bar is drawn ten times a second, in a thread of its own.
 
         yield advance

@@ -1,12 +1,12 @@
-"""Tunes the garbage collector of nodes and instances to scan young objects often, and the book rarely or never."""
+"""Tunes the garbage collector. Nodes and instances scan young objects often, and the book rarely or never."""
 
-import asyncio
 import contextlib
 import gc
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NoReturn
+lazy import asyncio
 
 YOUNG_OBJECTS: Final = 1_000
 """Python scans the young objects once this many more objects were allocated than freed.
@@ -19,6 +19,9 @@ MIDDLE_AGED: Final = 1
 """After this many scans of the young objects, Python also scans the middle generation. A higher value causes stalls."""
 
 NEVER: Final = 1 << 30
+
+YOUNG_OBJECTS_IN_BULK: Final = 100_000
+"""Replaces YOUNG_OBJECTS in bulk work. A page of rows or a window of commands has fewer, and is freed before a scan."""
 
 LOOK_INTERVAL_S: Final = 0.01
 RARE_LOOK_INTERVAL_S: Final = 0.25
@@ -58,6 +61,17 @@ def without_looks() -> Iterator[None]:
     finally:
         gc.freeze()
         gc.enable()
+
+
+@contextlib.contextmanager
+def rare_looks() -> Iterator[None]:
+    """Makes scans rare and long, for bulk work in which a pause does no harm."""
+    usual = gc.get_threshold()
+    gc.set_threshold(YOUNG_OBJECTS_IN_BULK)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*usual)
 
 
 class RegularLooks:

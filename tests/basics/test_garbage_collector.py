@@ -10,7 +10,9 @@ import pytest
 
 from raftbook.basics.garbage_collector import (
     YOUNG_OBJECTS,
+    YOUNG_OBJECTS_IN_BULK,
     RegularLooks,
+    rare_looks,
     tune_garbage_collector,
     without_looks,
 )
@@ -168,3 +170,11 @@ async def cycles_left(tmp_path, traffic) -> int:
         server.should_exit = True
         await serving
     return found
+
+
+def test_bulk_work_makes_scans_rare_only_until_it_ends():
+    usual = gc.get_threshold()
+    with contextlib.suppress(KeyboardInterrupt), rare_looks():
+        assert gc.get_threshold() == (YOUNG_OBJECTS_IN_BULK, *usual[1:])
+        raise KeyboardInterrupt
+    assert gc.get_threshold() == usual

@@ -53,5 +53,5 @@ def test_redirected_csv_is_utf8_and_has_a_bom_only_if_excel_needs_it(tmp_path, c
 def test_an_export_to_standard_output_keeps_all_letters(monkeypatch, file_format):
     monkeypatch.setattr(sys, "stdout", io.TextIOWrapper(io.BytesIO(), "cp1252", write_through=True))
     with exporter_for(STANDARD_OUTPUT, file_format, "ledger") as write:
-        write({"explanation": "Łukasz 王"})
+        write([{"explanation": "Łukasz 王"}])
     assert "Łukasz 王" in sys.stdout.buffer.getvalue().decode()

@@ -29,6 +29,7 @@ from cli.display.spreadsheet import (
 )
 from cli.display.tables import FittingTable, Json, table_of_account
 from cli.display.venue import TRANSFERS
+from raftbook.basics.garbage_collector import rare_looks
 from raftbook.vocabulary.commands import WaiveReferences
 lazy from cli.extras.follow.copier import Copier
 lazy from cli.extras.follow.database import Database
@@ -240,6 +241,7 @@ def export(
         exporter_for(file, chosen, what, may_replace=lambda: not is_unknown_account) as write,
         progress_bar(f"exporting {what}", None) as advance,
         own_words_for_gaps(),
+        rare_looks(),
     ):
 
         async def write_all(client: Any) -> tuple[int, int]:
@@ -250,10 +252,10 @@ def export(
                 rows += len(page)
                 # Pages may come from different nodes, whose histories may have different gaps.
                 complete_from = max(complete_from, page.complete_from or 0)
-                for row in page:
-                    without_balance += what == "ledger" and row["balance"] is None
-                    write(row)
-                    advance()
+                if what == "ledger":
+                    without_balance += sum(row["balance"] is None for row in page)
+                write(page)
+                advance(len(page))
             if not rows:
                 is_unknown_account = await warn_of_account(client, account)
             return rows, complete_from
@@ -296,8 +298,7 @@ def follow(
         def count(more: int) -> None:
             nonlocal trades
             trades += more
-            for _ in range(more):
-                advance()
+            advance(more)
 
         if metrics is not None:
             lag.serve(metrics)
