@@ -2,7 +2,8 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from raftbook.vocabulary.events import (
     AccountEvent,
@@ -22,7 +23,7 @@ Payment = TransferEvent | PositionEvent | MovementEvent
 """The events that state their amounts. Those of a trade follow from its instrument (history/money/movements.py)."""
 
 
-class Change(NamedTuple):
+class Change(Struct, frozen=True, array_like=True, gc=False):
     """A credit to an account, or a debit if `amount` is negative. `amount` has the asset's decimals at that time.
 
     `cause` is `trade`, `fee`, `settlement`, the `op` of a transfer or the Cause of an adjustment. `order_id` is the

@@ -7,6 +7,7 @@ from random import Random
 
 import msgspec
 import pytest
+from msgspec.structs import astuple
 
 from raftbook.formats.json.numbers import number_text
 from raftbook.records.history import block_table, past_amounts, retention, sections
@@ -65,7 +66,7 @@ def true_ledgers(played: Played, path) -> dict[str, list[LedgerChange]]:
     for index, balances in played.balances.items():
         while waiting and waiting[-1].log_index == index:
             line = waiting.pop()
-            account, asset, amount, *_ = line.change
+            account, asset, amount = line.change.account, line.change.asset, line.change.amount
             totals[account, asset] += amount.mantissa
             assert line.balance == Number(totals[account, asset], ASSETS[asset])
         assert totals == Counter({(one.account, one.asset): one.balance.mantissa for one in balances})
@@ -125,14 +126,14 @@ def test_a_ledger_with_history_gaps_never_shows_a_wrong_balance(tmp_path, seed, 
                 asset, since = numbers.choice((None, *ASSETS)), played.told[numbers.choice((1, 1, 70))].timestamp
                 page = {"limit": numbers.choice((11, 40)), "newest_first": numbers.random() < 0.5, "from_time": since}
                 found = lines_of(store, account, holdings_of(played, account, index), asset, **page)
-                expected, kept = [], {*found}
+                expected, kept = [], {*map(astuple, found)}
                 for line in true[account]:
                     at, time = line.log_index, line.timestamp
                     if at <= index and time >= since and asset in (None, line.change.asset):
                         lacks_before = any(after < min(at, up_to) for after, up_to in holes)
                         lacks_after = any(up_to >= at for _, up_to in holes)
                         one = replace(line, balance=None) if lacks_before and lacks_after else line
-                        if one in kept or not any(after < at <= up_to for after, up_to in holes):
+                        if astuple(one) in kept or not any(after < at <= up_to for after, up_to in holes):
                             expected.append(one)
                 assert found == expected, (life, account, extent)
 
@@ -159,7 +160,7 @@ def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_i
                 rows = msgspec.msgpack.decode(answer, type=Balances).rows
                 found = rows and [tuple(msgspec.json.decode(row).values()) for row in rows]
                 lines = [line for name in names for line in true[name] if asset in (None, line.change.asset)]
-                last = {line.change[:2]: line.balance for line in lines if line.timestamp < before}
+                last = {(one.change.account, one.change.asset): one.balance for one in lines if one.timestamp < before}
                 earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
                 later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
                 is_whole_before = all(later <= after for after, _ in holes)
