@@ -448,3 +448,15 @@ def test_a_named_file_is_read_like_standard_input(tmp_path):
     path.write_text(text)
     events = match(arguments=(str(path), "--instrument", ACME))
     assert (events, kinds(events)[-1]) == (match(text), "trade")
+
+
+def test_a_timestamp_and_a_read_count_even_if_their_names_have_escapes():
+    *_, accepted, book = match(
+        json.dumps(order("a1", "sell", "1", "5", timestamp=7)).replace("timestamp", r"time\u0073tamp"),
+        r'{"op": "b\u006fok", "symbol": "ACME"}',
+    )
+    assert (accepted["timestamp"], book["asks"]) == (7, [["1.00", "5"]])
+
+
+def test_a_truncated_line_is_called_invalid_json_even_if_a_field_is_wrong_too():
+    assert match({"op": "tick"}, '{"op": "new", "account": 7, "side"')[-1]["detail"].startswith("not valid JSON")

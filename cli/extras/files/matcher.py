@@ -1,5 +1,6 @@
 """Runs JSON commands through a local engine, for `raftbook match`."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -35,6 +36,8 @@ _SYMBOL: Final = msgspec.json.Decoder(str)
 _NAME: Final = msgspec.json.Decoder(str | None)
 _READS: Final = {"book": ("symbol", "depth"), "positions": ("account", "symbol"), "balances": ("account", "asset")}
 """Maps each read operation that an input line can request to its allowed fields."""
+_MAY_BE_FOR_MATCHER: Final = re.compile("|".join(["timestamp", *_READS, r"\\"]).encode())
+"""Finds a timestamp or a read, which no command has, or an escape that could hide one."""
 _UNKNOWN_SYMBOL: Final = b'"reason":"unknown_symbol"'
 _NULL: Final = msgspec.Raw(b"null")
 _TIMESTAMP: Final = msgspec.json.Decoder(Annotated[int, msgspec.Meta(ge=0, le=MAX_INTEGER)] | None)
@@ -98,22 +101,29 @@ class Matcher:
     def _answer(self, line: Line) -> list[bytes]:
         exchange, decimals = self.exchange, ExchangeDecimals(self.exchange)
         line = with_checked_assets(line, decimals)
-        if line.text is None:
+        if (text := line.text) is None:
             raise InvalidCommandError(line.fault)
-        fields = fields_from_json(line.text)
-        log_time = max(_timestamp(fields.pop("timestamp")), exchange.time) if "timestamp" in fields else exchange.time
-        if isinstance(op := value_of_field(fields.get("op")), str) and op in _READS:
-            del fields["op"]
-            return self._answer_read(line, op, fields, log_time)
-        if line.order_line in self._order_ids:
-            del fields["client_order_id"]
-            fields["order_id"] = self._order_ids[line.order_line]
-        command = command_from_json(
-            dumps(fields),
-            generate_client_order_id=lambda: id_of_line(line.number),
-            admit=lambda command, conditions: admitted(command, conditions, exchange, log_time),
-            decimals=decimals,
-        )
+        log_time = exchange.time
+        if line.order_line in self._order_ids or _MAY_BE_FOR_MATCHER.search(text):
+            fields = fields_from_json(text)
+            log_time = max(_timestamp(fields.pop("timestamp", _NULL)), log_time)
+            if isinstance(op := value_of_field(fields.get("op")), str) and op in _READS:
+                del fields["op"]
+                return self._answer_read(line, op, fields, log_time)
+            if line.order_line in self._order_ids:
+                del fields["client_order_id"]
+                fields["order_id"] = self._order_ids[line.order_line]
+            text = dumps(fields)
+        try:
+            command = command_from_json(
+                text,
+                generate_client_order_id=lambda: id_of_line(line.number),
+                admit=lambda command, conditions: admitted(command, conditions, exchange, log_time),
+                decimals=decimals,
+            )
+        except InvalidCommandError:
+            fields_from_json(text)  # If the line is not valid JSON, say that rather than what is wrong with a field.
+            raise
         events = self.execute(with_offsets(command, log_time), log_time)
         if _UNKNOWN_SYMBOL in events[-1]:
             self._unknown_symbols[str(msgspec.json.decode(events[-1]).get("symbol"))] += 1

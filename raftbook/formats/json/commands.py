@@ -77,13 +77,13 @@ def command_from_json(
     """
     data = _checked(data)
     try:
-        return _read_command(data, op, generate_client_order_id, admit, False)
-    except InvalidCommandError:
-        spelled = _in_own_words(data, op, decimals)
-        any_price = decimals is not None and _allows_any_price(spelled or data, decimals)
-        if spelled is None and not any_price:
-            raise
-        return _read_command(spelled or data, op, generate_client_order_id, admit, any_price)
+        form = _decoder_for(op).decode(data)
+        return command_from_values(type(form), _values_of(form), generate_client_order_id, admit)
+    except InvalidCommandError, msgspec.DecodeError, UnicodeError, RecursionError:
+        data = _in_own_words(data, op, decimals) or data
+    any_price = decimals is not None and _allows_any_price(data, decimals)
+    form = _form_of(data, op)
+    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, any_price)
 
 
 def _allows_any_price(data: Source, decimals: Decimals) -> bool:
@@ -163,16 +163,10 @@ def _decided_numbers(fields: Mapping[str, Source], decimals: Decimals) -> dict[s
     return {name: msgspec.Raw(_encoder.encode(text)) for name, text in decided.items()}
 
 
-def _read_command(
-    data: Source,
-    op: str | None,
-    generate_client_order_id: Callable[[], str] | None,
-    admit: Admit | None,
-    any_price: bool,
-) -> Command:
-    decoder = _any_form_decoder if op is None else _decoder_for(op)
+def _form_of(data: Source, op: str | None) -> Form:
+    """Decodes the object, or explains why it cannot. That is slow, so it comes after all spellings were tried."""
     try:
-        form = decoder.decode(data)
+        return _decoder_for(op).decode(data)
     except (msgspec.DecodeError, UnicodeError, RecursionError) as error:
         if op is not None:
             explained = _explained(error, op, _FIELD_NAMES[op])
@@ -182,7 +176,6 @@ def _read_command(
         named = _named_operation(data)
         known = _ALL_FIELD_NAMES if named is None else ("op", *_FIELD_NAMES[named])
         raise _explained(error, named, known) from error
-    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, any_price)
 
 
 def _named_operation(data: Source) -> str | None:
@@ -306,7 +299,9 @@ def _checked(data: Source) -> Source:
     return encoded
 
 
-def _decoder_for(op: str) -> msgspec.json.Decoder[Form]:
+def _decoder_for(op: str | None) -> msgspec.json.Decoder[Form]:
+    if op is None:
+        return _any_form_decoder
     decoder = _form_decoders.get(op)
     if decoder is None:
         nearest = get_close_matches(op, OPERATIONS, n=1)
