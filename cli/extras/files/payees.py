@@ -5,6 +5,7 @@ The reports of a file are fetched later, and such reports have no warnings. So t
 
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Final
 
 from cli.common.access import Access, talk
@@ -29,7 +30,8 @@ def check_payees(name: str, payees: Mapping[str, int], access: Access, *, refuse
     With `refuses_typos`, raises UnreadableLinesError if one of them is one typo away from a known account.
     """
     try:
-        warnings, typos, unchecked = talk(access, lambda client: _look_up(client, payees)) if payees else ({}, {}, [])
+        look_up = partial(_look_up, payees=payees, most_warnings=_MOST_LOOKUPS if refuses_typos else _MOST_NAMED)
+        warnings, typos, unchecked = talk(access, look_up) if payees else ({}, {}, [])
     except RaftbookError as error:
         if refuses_typos and not (isinstance(error, ProblemError) and error.status in _NO_ANSWER):
             raise
@@ -51,7 +53,7 @@ def check_payees(name: str, payees: Mapping[str, int], access: Access, *, refuse
 
 
 async def _look_up(
-    client: RaftbookClient, payees: Mapping[str, int]
+    client: RaftbookClient, payees: Mapping[str, int], most_warnings: int
 ) -> tuple[dict[str, str], dict[str, str], list[str]]:
     """Returns the warnings by unseen payee, those about likely typos, and the payees that were not looked up."""
     names, meant = [*payees], dict[str, str]()
@@ -61,8 +63,11 @@ async def _look_up(
         names = [name for name in names if name not in with_money]
         meant = one_typo_away(names, sorted(with_money)) if names else {}
         names.sort(key=lambda name: name not in meant)
-    warnings, typos, unchecked = {}, {}, names[_MOST_LOOKUPS:]
-    for name in names[:_MOST_LOOKUPS]:
+    warnings, typos, unchecked = dict[str, str](), {}, names[_MOST_LOOKUPS:]
+    for at, name in enumerate(names[:_MOST_LOOKUPS]):
+        if len(warnings) == most_warnings:
+            unchecked = names[at:]
+            break
         if warning := (await client.account(name, ended=0)).get("warning"):
             warnings[name] = warning
             if other := meant.get(name) or one_typo_away([name], _SUGGESTED.findall(warning)).get(name):

@@ -61,8 +61,11 @@ def command_line(number: int, fields: Fields, defaults: Mapping[str, str]) -> Li
     return Line(number, msgspec.json.encode({**defaults, **fields}))
 
 
-_MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9](?:,[0-9]{3}| [A-Za-z])|[$\\\x80-\xff]")
-"""Matches text that may hold an ambiguous number: a comma between digits, a unit, or a currency sign."""
+_MAY_BE_IN_DOUBT: Final = re.compile(rb"[0-9$\\\x80-\xff](?:(?<![0-9])|,[0-9]{3}| [A-Za-z])")
+"""Matches text that may hold an ambiguous number: a comma between digits, a unit, or a currency sign.
+
+It begins with one set of characters, since `re` searches for that much faster than for alternatives.
+"""
 
 
 def with_checked_assets(line: Line, decimals: Decimals) -> Line:
