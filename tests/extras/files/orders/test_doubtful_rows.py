@@ -127,7 +127,7 @@ def test_a_side_that_is_a_sign_or_a_flag_is_read_with_the_proposed_option(text):
 
     with pytest.raises(InvalidCommandError, match="no column holds the side") as refusal:
         read()
-    orders = read(*re.findall("`(.*?)`", str(refusal.value)))
+    orders = read(*(option for option in re.findall("`(.*?)`", str(refusal.value)) if "=" in option))
     assert [(one["side"], one["quantity"]) for one in orders] == [("buy", "4"), ("sell", "3")]
 
 
