@@ -44,7 +44,6 @@ from cli.extras.files.order_file import (
 from cli.extras.files.payees import check_payees
 from cli.extras.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
-from raftbook.basics.garbage_collector import rare_looks
 from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.systems import state_folder
 from raftbook.client import RaftbookClient
@@ -77,7 +76,7 @@ def submit_file(file: str, options: FileOptions, *, access: Access, output: Outp
     with commands_of(file, options, access, NodeDecimals(access), lost_answers, ACCOUNT_RETRY_S) as (commands, count):
         bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
-            with progress_bar("submitting", count) as advance, rare_looks() if count else contextlib.nullcontext():
+            with progress_bar("submitting", count) as advance:
                 talk(access, lambda client: _until_sigterm(bulk.run(client, advance)))
         except OutcomeUnknownError as error:
             for command, report in zip(bulk.under_way, error.reports, strict=False):

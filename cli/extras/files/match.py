@@ -13,7 +13,6 @@ import typer
 from cli.common import options
 from cli.display.errors import ExitCode, WrongUsageError, tell
 from cli.display.output import console, wants_table, write_lines
-from raftbook.basics.garbage_collector import rare_looks
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import AddInstrument
 lazy from cli.display.render import BALANCES, event_line, ladder
@@ -72,9 +71,8 @@ def match(
     write = _table_writer() if wants_table(output) else write_lines
     write(matcher.instrument_events)
     try:
-        with rare_looks():
-            for batch in read_batches(stream, reader):
-                write([answer for line in batch for answer in matcher.answer(line)])
+        for batch in read_batches(stream, reader):
+            write([answer for line in batch for answer in matcher.answer(line)])
     except InvalidCommandError as error:
         raise WrongUsageError(f"{file.name if file else 'standard input'}: {error}") from error
     if book:
