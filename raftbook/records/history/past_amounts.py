@@ -110,7 +110,8 @@ class PastAmounts:
             part.fold(self._reader.terms.of({symbol for name in batch for symbol in part.symbols(name)}))
             for name in filter(is_account if self._accounts is None else self._accounts.__contains__, part.rows):
                 for asset, amount in part.amounts(name).items():
-                    amounts[name, asset] += sign * amount
+                    key = name, asset
+                    amounts[key] = amounts.get(key, 0) + sign * amount
             yield
 
     def _change_in(self, within: HistoryBlocks) -> Generator[None, None, Amounts | None]:

@@ -23,7 +23,7 @@ from raftbook.records.history.search.totals import ALL_FEES
 from raftbook.records.history.sections import HistoryBlocks, Wanted, blocks_with
 from raftbook.records.history.store import Reader
 from raftbook.vocabulary.records import BalanceRecord
-from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, Number, fine_units
+from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, POWERS_OF_TEN, fine_units
 
 _decode_balances: Final = msgspec.msgpack.Decoder(list[BalanceRecord]).decode
 
@@ -58,13 +58,15 @@ def find_balances(reader: Reader, question: FindBalances) -> Steps[Balances]:
 def _rows(amounts: Amounts, others: Amounts, question: FindBalances) -> Steps[list[bytes] | None]:
     """Encodes the amounts that are not zero. Returns None if `others` differs, or an asset cannot have its amount."""
     rows = []
-    for batch in batched(sorted(amounts.keys() | others.keys()), ROWS_PER_STEP, strict=False):
+    # Unlike a set, the dict keeps the sorted runs of the index. That makes the sort, which is one step, much shorter.
+    for batch in batched(sorted({**amounts, **others}), ROWS_PER_STEP, strict=False):
         for name in batch:
             account, asset = name
-            if question.asset in (None, asset) and (amount := amounts[name] or others[name]):
+            amount, other = amounts.get(name, 0), others.get(name, 0)
+            if (amount or other) and question.asset in (None, asset):
                 decimals = question.assets[asset].decimals
-                units = Number(amount, MAX_DECIMALS).to_units(decimals)
-                if units is None or amounts[name] != others[name]:
+                units, rest = divmod(amount, POWERS_OF_TEN[MAX_DECIMALS - decimals])
+                if rest or amount != other:
                     return None
                 rows.append(dumps({"account": account, "asset": asset, "balance": decimal_text(units, decimals)}))
         yield
