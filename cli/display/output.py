@@ -10,11 +10,10 @@ from typing import Final, TextIO
 lazy import json
 
 lazy from msgspec import to_builtins
+lazy from msgspec.json import encode
 lazy from rich.console import Console, RenderableType
 lazy from rich.progress import BarColumn, MofNCompleteColumn, Progress, ProgressColumn, Task, TextColumn
 lazy from rich.text import Text
-
-lazy from raftbook.formats.json import dumps
 
 
 class OutputFormat(StrEnum):
@@ -58,7 +57,7 @@ def wants_table(output: OutputFormat | None) -> bool:
 
 def print_json(value: object) -> None:
     try:
-        line = dumps(value)
+        line = encode(value)
     except UnicodeEncodeError:  # The value has a file name with undecodable bytes.
         text = json.dumps(to_builtins(value), ensure_ascii=False, separators=(",", ":"))
         line = text.encode(errors="surrogateescape").decode(errors="replace").encode()
