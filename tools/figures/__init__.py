@@ -3,5 +3,6 @@
 | module | holds |
 |---|---|
 | measuring | what is measured, and what a run needs |
+| reads | measures long reads and files |
 | pages | the tables, from stored results; and how a second run compares with them |
 """

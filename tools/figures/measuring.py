@@ -24,6 +24,7 @@ from tests.support.postgres import INITDB, postgres
 from tests.system import distance
 from tools import payments_at_scale
 from tools.figures.pages import RESULTS, Results
+from tools.figures.reads import measure_reads
 
 FULL: Final[Mapping[str, Any]] = {"seconds": 10.0, "trades": 500_000, "runs": 3, "days": 1_000}
 TRIAL: Final[Mapping[str, Any]] = {
@@ -93,6 +94,7 @@ PARTS: Final[Mapping[str, Callable[[Bench], Awaitable[list[Measurement]]]]] = {
     "copy": _copy,
     "history": lambda bench: history.measure_history(bench._replace(trades=bench.trades // 5)),
     "payments": payments_at_scale.measure_disk,
+    "reads": measure_reads,
     "engine": _engine,
     "age": age.measure_age,
     "distance": _distance,

@@ -177,6 +177,22 @@ def _space(of: Figures) -> str:
     )
 
 
+def _reads(of: Figures) -> str:
+    files = {
+        "submit": "`submit --file`: payments to new accounts",
+        "export": "`history export`: transfers to CSV",
+        "match": "`match`: orders",
+    }
+    return _table(
+        ("", "the newest 100 rows", f"{of.size(('reads', 'ledger'), 'rows')} rows"),
+        *(
+            (f"`{name}()`", *(of.plain(("reads", name), figure) for figure in ("page_ms", "all_s")))
+            for name in ("transfers", "ledger", "fills")
+        ),
+        *((title, "", of.plain(("reads", name), "all_s")) for name, title in files.items()),
+    )
+
+
 def _copy(of: Figures) -> str:
     lag = ("copy", "a follower under 1,000 orders/s")
     return _table(
@@ -303,6 +319,7 @@ TABLES: Final[Mapping[str, Callable[[Figures], str]]] = {
     "lasting": _lasting,
     "failures": _failures,
     "space": _space,
+    "reads": _reads,
     "copy": _copy,
     "engine": _engine,
     "mass events": _mass_events,
