@@ -6,7 +6,6 @@ Run `python tools/libraries.py` after `make compiled`. The two sides alternate. 
 
 import asyncio
 import gc
-import signal
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -15,17 +14,14 @@ from itertools import islice
 from random import Random
 from statistics import median
 from typing import Any, Final, NamedTuple
-from unittest.mock import patch
 
 import cbor2
 from sortedcontainers import SortedDict
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
-import raftbook
 from raftbook.client.transport.websocket import WebSocket
 from raftbook.engine.book.level_tree import LevelTree, Node
-from raftbook.extras.sandbox.memory import loop
 from raftbook.extras.simulator.workload import OrderFlow
 from raftbook.serving.server.client_frames import read_plain_frames
 from raftbook.serving.server.formats.frames import text_frame
@@ -35,7 +31,6 @@ from raftbook.vocabulary.entry_bytes import RawRun, encode_entry, read_entry
 
 ROUNDS: Final = 151
 CALLS: Final = 100
-ORDERS: Final = 20
 
 
 class Pair(NamedTuple):
@@ -117,17 +112,6 @@ def frames() -> Iterator[Pair]:
     yield Pair("the server writes a frame", each(text_frame, [payload] * CALLS), each(serialize, [payload] * CALLS))
 
 
-def in_memory() -> Iterator[Pair]:
-    def trade(signals: object) -> None:
-        with patch.object(loop, "_signal", signals):
-            for _ in range(ORDERS // 2):
-                exchange.sell("ACME", 1, price=100, account="bob")
-                assert exchange.buy("ACME", 1, price=100, account="alice")["status"] == "accepted"
-
-    with raftbook.in_memory("single") as exchange:
-        yield Pair("a whole order in memory", partial(trade, sys.modules["_signal"]), partial(trade, signal), ORDERS)
-
-
 def time_us(work: Callable[[], object]) -> float:
     began_at = time.thread_time()
     work()
@@ -136,7 +120,7 @@ def time_us(work: Callable[[], object]) -> float:
 
 def main(rounds: int = ROUNDS) -> None:
     sys.stdout.write(f"{'interpreted' if cbor.__file__.endswith('.py') else 'compiled'}: ours, the library, ratio\n")
-    for pairs in (price_levels, encodings, frames, in_memory):
+    for pairs in (price_levels, encodings, frames):
         for pair in pairs():
             times = [(time_us(pair.ours), time_us(pair.library)) for _ in range(rounds)]
             ours, library = (median(side) / pair.times for side in zip(*times, strict=True))
@@ -145,5 +129,4 @@ def main(rounds: int = ROUNDS) -> None:
 
 if __name__ == "__main__":
     gc.disable()
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # A job in the background has no handler.
     main()

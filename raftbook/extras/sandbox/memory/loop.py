@@ -5,8 +5,8 @@ timeouts and sleeps: the exchange has its own. asyncio's standard loop is not us
 """
 # ruff: noqa: SLF001 (an event loop needs these parts of asyncio)
 
-import _signal  # type: ignore[import-not-found]  # `signal` wraps it in enums, which slow down every call.
 import asyncio
+import signal
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
@@ -74,22 +74,22 @@ class _CtrlCAfterwards:
     _is_pressed = False
 
     def __enter__(self) -> None:
-        self._usual = _signal.getsignal(_signal.SIGINT)
+        self._usual = signal.getsignal(signal.SIGINT)
         try:
             if callable(self._usual):
-                _signal.signal(_signal.SIGINT, self._note)
+                signal.signal(signal.SIGINT, self._note)
         except ValueError:  # Only the main thread gets signals.
             self._usual = None
 
     def _note(self, *_: object) -> None:
         self._is_pressed = True
-        _signal.signal(_signal.SIGINT, self._usual)
+        signal.signal(signal.SIGINT, self._usual)
 
     def __exit__(self, *_: object) -> None:
         if callable(self._usual):
-            _signal.signal(_signal.SIGINT, self._usual)
+            signal.signal(signal.SIGINT, self._usual)
             if self._is_pressed:
-                self._usual(_signal.SIGINT, None)
+                self._usual(signal.SIGINT, None)
 
 
 class InlineLoop(Runner):
