@@ -13,11 +13,12 @@ last command. The indications of auctions come at the end: all commands of an en
 auction publishes at most one indication per entry.
 """
 
+from collections.abc import Callable
 from operator import attrgetter, index
-from typing import TYPE_CHECKING, Final, SupportsIndex
+from typing import Final, SupportsIndex
 from warnings import warn
 
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
 from raftbook.engine.admin.api_keys import create_key, revoke_key
 from raftbook.engine.admin.controls import cancel_after, set_account_limits, set_account_status
@@ -93,6 +94,7 @@ from raftbook.vocabulary.commands import (
     Deposit,
     DivisibleEntry,
     EditQuestion,
+    Entry,
     Hold,
     LoggedCommand,
     Malformed,
@@ -140,13 +142,6 @@ from raftbook.vocabulary.types import (
     Role,
     TradingStatus,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from mypy_extensions import i64
-
-    from raftbook.vocabulary.commands import Entry
 
 _CHECK_THEIR_TIME: Final = [row.kind for row in TABLE if Trait.LATE_REPEATS in row.traits]
 _place: Final = attrgetter("place")

@@ -1,9 +1,10 @@
 # Compiled with mypyc.
 """The methods of `Exchange` that read its state. None of them changes it."""
 
+from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 from operator import index
-from typing import TYPE_CHECKING, Final, SupportsIndex
+from typing import Final, SupportsIndex
 
 from mypy_extensions import mypyc_attr
 
@@ -25,6 +26,17 @@ from raftbook.vocabulary.command_bytes import fault_of_form, field_count
 from raftbook.vocabulary.commands import Malformed, NewList, NewOrder
 from raftbook.vocabulary.conversion import converted
 from raftbook.vocabulary.event_bytes import decode_order
+from raftbook.vocabulary.events import Indication, OrderState
+from raftbook.vocabulary.records import (
+    AccountLimits,
+    AssetRecord,
+    BalanceRecord,
+    HoldRecord,
+    PositionRecord,
+    Schedule,
+    UsageRecord,
+)
+from raftbook.vocabulary.snapshot_rows import PlainValue
 from raftbook.vocabulary.types import (
     ARCHIVE_LEVEL,
     LIVE_STATUSES,
@@ -34,21 +46,6 @@ from raftbook.vocabulary.types import (
     Side,
     TradingStatus,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable, Iterator
-
-    from raftbook.vocabulary.events import Indication, OrderState
-    from raftbook.vocabulary.records import (
-        AccountLimits,
-        AssetRecord,
-        BalanceRecord,
-        HoldRecord,
-        PositionRecord,
-        Schedule,
-        UsageRecord,
-    )
-    from raftbook.vocabulary.snapshot_rows import PlainValue
 
 _OF_SHORT_SEARCH: Final = (Reason.TOO_MANY_MATCHES, Reason.QUANTITY_TOO_SMALL)
 """Refusals that an order with `spend` or `proceeds` may get merely because its search of the book was cut short."""

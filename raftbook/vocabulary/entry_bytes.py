@@ -6,17 +6,15 @@ entry   [1, timestamp, [[origin, first_sequence, [h'command', …]], …]]
 A DivisibleEntry begins with 2 instead of 1.
 """
 
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from collections.abc import Sequence
+from typing import Final, NamedTuple, final
+
+from mypy_extensions import i64
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, UNSIGNED, CborReader, encode_item, size_of_string
 from raftbook.vocabulary.command_bytes import decode_logged
 from raftbook.vocabulary.commands import DivisibleEntry, Entry, Run
 from raftbook.vocabulary.types import MAX_INTEGER, ORIGIN_PATTERN, TextCheck
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from mypy_extensions import i64
 
 ENTRY_VERSION: Final = 1
 _DIVISIBLE: Final = 2

@@ -8,10 +8,12 @@ reasons are text. So equal events have equal bytes.
 A refusal holds the refused command as `[type number, field, …]`. The engine copies it from the bytes of the command.
 """
 
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
 
 import msgspec
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i16_be, write_i32_be, write_i64_be
+from mypy_extensions import i64
 
 from raftbook.vocabulary.cbor import ARRAY, BYTES, HEAD_SIZES, NEGATIVE, NULL, TEXT, UNSIGNED, head_at, size_of_string
 from raftbook.vocabulary.codes import NONE, TRADE_BROKEN
@@ -31,12 +33,6 @@ from raftbook.vocabulary.events import (
 )
 from raftbook.vocabulary.layouts import stored
 from raftbook.vocabulary.types import EventKind, Reason
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
-
-    from mypy_extensions import i64
-
 
 EVENTS_VERSION: Final = 3
 

@@ -1,11 +1,12 @@
 # Compiled with mypyc.
 """The results of a log entry and of its submissions. They stay encoded until they are read."""
 
+from collections.abc import Iterator
 from struct import Struct
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from librt.strings import read_i64_le
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import (
@@ -23,17 +24,9 @@ from raftbook.vocabulary.event_bytes import (
     may_be_of_list,
     text_at,
 )
-from raftbook.vocabulary.events import OrderEvent, OrderState, place_of
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from mypy_extensions import i64
-
-    from raftbook.vocabulary.events import Event, Indication
-    from raftbook.vocabulary.records import Instrument
-    from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
-
+from raftbook.vocabulary.events import Event, Indication, OrderEvent, OrderState, place_of
+from raftbook.vocabulary.records import Instrument
+from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 
 _FIELDS: Final = ("origin", "sequence", "log_index", "timestamp", "accepted", "order", "events")
 

@@ -1,5 +1,6 @@
 """The manual lists the public modules, and they keep their names. Add new names to public_names.toml; remove none."""
 
+import inspect
 import re
 import tomllib
 from importlib import import_module
@@ -27,3 +28,20 @@ def test_the_manual_lists_exactly_the_modules_that_export_names():
 def test_a_public_module_exports_exactly_its_recorded_names(name):
     module = import_module(name)
     assert {one for one in module.__all__ if hasattr(module, one)} == set(PUBLIC[name].split())
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize("name", PUBLIC)
+def test_help_and_mocks_can_read_the_signature_of_everything_public(name):
+    """`inspect.signature` evaluates annotations, so their names must not be imported only for type checkers."""
+    module, unreadable = import_module(name), set()
+    for value in (getattr(module, one) for one in module.__all__):
+        members = [one for key, one in inspect.getmembers_static(value) if not key.startswith("_") or key == "__init__"]
+        for one in [value, *members] if inspect.isclass(value) else [value]:
+            function = one.fget if isinstance(one, property) else getattr(one, "__func__", one)
+            try:
+                if inspect.isfunction(function):
+                    inspect.signature(function)
+            except NameError as error:
+                unreadable.add(f"{function.__module__}: {error.name}")
+    assert sorted(unreadable) == []

@@ -5,14 +5,18 @@ History is never rewritten. Each command produces a plan: a record, and movement
 or not at all. Making a plan changes nothing, so a dry run shows exactly what the command would do.
 """
 
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from raftbook.engine.book.closed_orders import KEPT_IN_ALL
+from raftbook.engine.book.order_book import OrderBook
 from raftbook.engine.corrections.broken_trades import break_trade, other_trades_fit
 from raftbook.engine.instrument.amounts import Refusal, capped, decimal_text
+from raftbook.engine.instrument.contract import Contract
+from raftbook.engine.instrument.listing import Settlement
 from raftbook.engine.ledger.funds import units_of
 from raftbook.engine.markets.contracts import REFUNDED, answers_of, is_refunded, price_of_result, profits_of_ruled_out
 from raftbook.engine.markets.questions import answer_of, enter_prices, prices_of, winners_of
+from raftbook.engine.state.state import State
 from raftbook.vocabulary.codes import ADJUSTMENT_MADE, BUY, MONEY_MOVED, SELL
 from raftbook.vocabulary.commands import (
     CorrectPayment,
@@ -22,8 +26,8 @@ from raftbook.vocabulary.commands import (
     PayDividend,
     RefundQuestion,
 )
-from raftbook.vocabulary.events import Fill, FillCorrection
-from raftbook.vocabulary.records import AdjustmentRecord
+from raftbook.vocabulary.events import Fill, FillCorrection, Trade
+from raftbook.vocabulary.records import AdjustmentRecord, Instrument
 from raftbook.vocabulary.types import (
     BROKEN_TRADES_LEVEL,
     DEBTS_LEVEL,
@@ -37,14 +41,6 @@ from raftbook.vocabulary.types import (
     Reason,
     Side,
 )
-
-if TYPE_CHECKING:
-    from raftbook.engine.book.order_book import OrderBook
-    from raftbook.engine.instrument.contract import Contract
-    from raftbook.engine.instrument.listing import Settlement
-    from raftbook.engine.state.state import State
-    from raftbook.vocabulary.events import Trade
-    from raftbook.vocabulary.records import Instrument
 
 Adjustment = CorrectTrade | CorrectSettlement | CorrectQuestion | PayDividend | CorrectPayment | RefundQuestion
 

@@ -7,18 +7,15 @@ that link. Following the links finds the last standing trade, in whatever order 
 """
 
 from bisect import bisect_right
-from typing import TYPE_CHECKING
 
+from raftbook.engine.book.order_book import OrderBook
+from raftbook.engine.book.standing_trades import PricedTrade
+from raftbook.engine.state.state import State
 from raftbook.vocabulary.codes import BUY, NONE, SELL, TRADE_BROKEN
+from raftbook.vocabulary.commands import CorrectTrade
+from raftbook.vocabulary.events import Fill, Trade
+from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.types import BROKEN_TRADES_LEVEL, MAX_INTEGER, Number
-
-if TYPE_CHECKING:
-    from raftbook.engine.book.order_book import OrderBook
-    from raftbook.engine.book.standing_trades import PricedTrade
-    from raftbook.engine.state.state import State
-    from raftbook.vocabulary.commands import CorrectTrade
-    from raftbook.vocabulary.events import Fill, Trade
-    from raftbook.vocabulary.records import Instrument
 
 
 def with_other_trades(

@@ -1,20 +1,14 @@
 # Compiled with mypyc.
 """The result of a plain call of the exchange. Its events are decoded only when they are read."""
 
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
 from raftbook.vocabulary.codes import NONE, REJECTED, or_none
 from raftbook.vocabulary.event_bytes import decode_events, is_refusal
-from raftbook.vocabulary.events import OrderEvent, Rejection
-from raftbook.vocabulary.types import OrderStatus
-
-if TYPE_CHECKING:
-    from mypy_extensions import i64
-
-    from raftbook.vocabulary.events import Event, Trade
-    from raftbook.vocabulary.types import Reason
+from raftbook.vocabulary.events import Event, OrderEvent, Rejection, Trade
+from raftbook.vocabulary.types import OrderStatus, Reason
 
 _STATUSES: Final = {status.value: status for status in OrderStatus}
 _NO_TRADES: Final[tuple[Trade, ...]] = ()

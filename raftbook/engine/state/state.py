@@ -3,18 +3,21 @@
 
 from bisect import bisect_left, insort
 from collections import deque
+from collections.abc import Mapping
 from operator import attrgetter
-from typing import TYPE_CHECKING, final
+from typing import final
 
-from mypy_extensions import mypyc_attr
+from mypy_extensions import i64, mypyc_attr
 
 from raftbook.engine.book.account import Account
 from raftbook.engine.book.closed_orders import KEPT_IN_ALL
-from raftbook.engine.book.order import order_of
+from raftbook.engine.book.order import Order, order_of
+from raftbook.engine.book.order_book import OrderBook
 from raftbook.engine.book.refused_orders import RefusedOrders
 from raftbook.engine.book.registry import OrderRegistry
 from raftbook.engine.book.steady_dict import SteadyDict
 from raftbook.engine.book.terms import OrderRequest
+from raftbook.engine.instrument.contract import Contract
 from raftbook.engine.state.by_symbol import BySymbol
 from raftbook.engine.state.catalog import Catalog
 from raftbook.engine.state.event_writer import EventWriter
@@ -26,7 +29,7 @@ from raftbook.engine.state.request import BELOW_ZERO, EngineRequest
 from raftbook.engine.state.senders import Senders
 from raftbook.engine.state.timetable import Timetable
 from raftbook.vocabulary.codes import BLOCKED, COMMAND_REJECTED
-from raftbook.vocabulary.records import AccountRecord, HoldRecord, KeyRecord
+from raftbook.vocabulary.records import AccountRecord, AdjustmentRecord, HoldRecord, Instrument, KeyRecord, NodeRecord
 from raftbook.vocabulary.snapshot_rows import IdempotencyRecord, OrderRow, read_row
 from raftbook.vocabulary.types import (
     ESCROW_LEVEL,
@@ -39,20 +42,10 @@ from raftbook.vocabulary.types import (
     VENUE_LEVEL,
     WORK_LEVEL,
     AdjustmentType,
+    Reason,
     Role,
     WorkLimits,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from mypy_extensions import i64
-
-    from raftbook.engine.book.order import Order
-    from raftbook.engine.book.order_book import OrderBook
-    from raftbook.engine.instrument.contract import Contract
-    from raftbook.vocabulary.records import AdjustmentRecord, Instrument, NodeRecord
-    from raftbook.vocabulary.types import Reason
 
 
 @final

@@ -5,10 +5,12 @@ The engine has written the bytes (vocabulary/event_bytes.py). shapes.py says how
 accounts and origins need no escaping, since their patterns allow no special characters.
 """
 
-from typing import TYPE_CHECKING, Final, final
+from collections.abc import Mapping
+from typing import Final, final
 
 import msgspec
 from librt.strings import BytesWriter, read_i64_le
+from mypy_extensions import i64
 
 from raftbook.formats.json.numbers import average_units, decimal_text
 from raftbook.formats.json.pieces import NO_PIECE, Piece, escaped, write_decimal, write_whole
@@ -48,27 +50,21 @@ from raftbook.vocabulary.codes import NEW_ORDER, NONE, SELL
 from raftbook.vocabulary.commands import NO_QUANTITY, NewOrder
 from raftbook.vocabulary.event_bytes import are_orders, decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Rejection, SessionRejection, TransferListEvent, place_of
-from raftbook.vocabulary.execution import APART
+from raftbook.vocabulary.execution import APART, Execution
 from raftbook.vocabulary.readers.cursor import Cursor
-from raftbook.vocabulary.records import HoldRecord, Leg
+from raftbook.vocabulary.records import (
+    AccountRecord,
+    AdjustmentRecord,
+    AssetRecord,
+    BalanceRecord,
+    HoldRecord,
+    Instrument,
+    KeyRecord,
+    Leg,
+    PositionRecord,
+    Schedule,
+)
 from raftbook.vocabulary.types import FEE_DECIMALS, MAX_INTEGER, PERCENT_DECIMALS, EventKind, Reason
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from mypy_extensions import i64
-
-    from raftbook.vocabulary.execution import Execution
-    from raftbook.vocabulary.records import (
-        AccountRecord,
-        AdjustmentRecord,
-        AssetRecord,
-        BalanceRecord,
-        Instrument,
-        KeyRecord,
-        PositionRecord,
-        Schedule,
-    )
 
 _LABELS: Final = [b""] + [f'{{"event":"{kind.label}"'.encode() for kind in EventKind]
 
