@@ -7,7 +7,9 @@ from contextlib import AsyncExitStack
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.transport.search import LOOK_AGAIN_S
+from raftbook.client.connection import connection_of
+from raftbook.client.transport.search import LOOK_AGAIN_S, Search
+from raftbook.client.values.answers import unexpected_answer
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.security.signing import format_key
 from raftbook.serving.process.node_app import NodeApp
@@ -307,6 +309,16 @@ async def test_a_session_reconnects_through_a_proxy_with_one_health_check_and_on
         proxy.break_connections()
         assert (await session.submit(new("a1")))["status"] == "accepted"
         assert proxy.paths == ["/readyz", "/v1/stream"]
+
+
+async def test_addresses_that_answer_with_429_in_turn_share_one_time_limit():
+    async with RaftbookClient("http://127.0.0.1:1", "http://127.0.0.1:2") as client:
+        connection = connection_of(client)
+        search = Search(connection.http, connection.nodes, 60)
+        assert search.busy_s == 60
+        search.failures.append(unexpected_answer(await anext(search), 429))
+        await asyncio.sleep(0.01)
+        assert 0 < search.busy_s < 60
 
 
 async def test_a_read_ends_in_time_if_all_addresses_are_ready_but_answer_it_with_429(venue, monkeypatch):
