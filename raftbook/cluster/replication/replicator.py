@@ -38,6 +38,8 @@ class Progress:
     match_index: int = 0
     is_voter: bool = False
     """Whether the follower reports that it is not recovering. Only then do its acknowledgements count."""
+    voter_match_index: int = 0
+    """The highest index that it has acknowledged as a voter."""
     is_probing: bool = True
     sent_at: float = float("-inf")
     """The time of the last append, or minus infinity if none was sent since probing began."""
@@ -188,6 +190,8 @@ class Replicator:
         if reply.success:
             if reply.match_index > self._journal.last_index:
                 return False
+            if reply.is_voter:
+                progress.voter_match_index = max(progress.voter_match_index, reply.match_index)
             was_limited = progress.is_probing or not self._has_room(peer, progress)
             progress.acknowledged(reply.match_index, self._journal.base_index)
             may_go_on = was_limited and not progress.needs_snapshot and peer not in self.paused
@@ -203,4 +207,4 @@ class Replicator:
     def countable_match(self, peer: str) -> int:
         """Returns the match index that counts towards a commit: at most the leader's durable index, 0 if recovering."""
         progress = self.progress(peer)
-        return min(progress.match_index, self._journal.durable_index) if progress.is_voter else 0
+        return min(progress.voter_match_index, self._journal.durable_index) if progress.is_voter else 0

@@ -224,7 +224,7 @@ _remedy("promises wait for the disk", PYSYNCOBJ, Outbox, "send")(
 @_remedy("", PYSYNCOBJ, Replicator, "countable_match")
 def _match_without_own_disk(_: Any, replicator: Replicator, peer: str) -> int:
     progress = replicator.progress(peer)
-    return progress.match_index if progress.is_voter else 0
+    return progress.voter_match_index if progress.is_voter else 0
 
 
 @_remedy("the leader's own disk counts", PYSYNCOBJ, RaftCore, "durable_commit_index", _match_without_own_disk)

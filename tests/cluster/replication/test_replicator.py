@@ -18,7 +18,8 @@ class Leader:
     """Leads term 1 with `entry_count` entries; `sent` is what went to the follower n2, as (previous index, entries)."""
 
     def __init__(self, entry_count: int = 10) -> None:
-        self.journal = Journal(*WriteAheadLog.open(SimulatedDisk(), Identity("local-3", "n1")))
+        self.wal, recovered = WriteAheadLog.open(SimulatedDisk(), Identity("local-3", "n1"))
+        self.journal = Journal(self.wal, recovered)
         self.sent: list[tuple[int, int]] = []
         self.now = 0.0
         self.is_connected = True
@@ -57,6 +58,18 @@ def leader():
     assert leader.replicate() == [(2, 2), (4, 2), (6, 2), (8, 2)]
     leader.acknowledge(10)
     return leader
+
+
+def test_what_a_follower_acknowledged_during_its_recovery_counts_only_once_it_repeats_that_as_a_voter():
+    leader = Leader()
+    leader.wal.write_batch(batch := leader.wal.take_batch())
+    leader.wal.mark_durable(batch)
+    leader.replicator.answered("n2", AppendReply(1, 10, 11, success=True, is_voter=False))
+    assert leader.replicator.countable_match("n2") == 0
+    leader.acknowledge(4)  # The answer to an old probe.
+    assert leader.replicator.countable_match("n2") == 4
+    leader.acknowledge(10)
+    assert leader.replicator.countable_match("n2") == 10
 
 
 def test_a_paused_follower_gets_heartbeats_and_no_entries(leader):
@@ -211,7 +224,7 @@ def test_the_leader_sends_a_new_probe_only_when_the_follower_rejects_the_latest_
     leader.replicate()
     assert not leader.refuse(10, 3)
     assert leader.refuse(14, 13)
-    assert leader.replicator.progress("n2") == Progress(13, 10, is_voter=True)
+    assert leader.replicator.progress("n2") == Progress(13, 10, is_voter=True, voter_match_index=10)
     assert not leader.refuse(14, 11)
     assert leader.refuse(12, 3)
     assert leader.replicate(after_s=0) == [(10, 2)]
@@ -222,7 +235,7 @@ def test_a_leader_keeps_probing_a_follower_after_a_stale_ack_or_an_ack_beyond_it
     leader.replicator.connected("n2")
     assert not leader.acknowledge(11)
     leader.acknowledge(9)
-    assert leader.replicator.progress("n2") == Progress(11, 9, is_voter=True)
+    assert leader.replicator.progress("n2") == Progress(11, 9, is_voter=True, voter_match_index=9)
 
 
 def test_a_follower_needs_a_snapshot_exactly_if_its_next_entry_is_compacted(leader):
