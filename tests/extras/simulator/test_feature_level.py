@@ -7,8 +7,8 @@ import pytest
 from raftbook.errors import BusyError, NotEnabledError
 from raftbook.extras.simulator.world.settings import founders_of
 from raftbook.vocabulary import encode_command
-from raftbook.vocabulary.commands import AddNode, RaiseLevel
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.commands import AddNode, NewList, NewOrder, RaiseLevel
+from raftbook.vocabulary.types import NEWEST_LEVEL, ListType, Number, OrderType, Side, TimeInForce
 from tests.extras.simulator.markets import acme_cluster
 from tests.tiers import seeds
 
@@ -84,6 +84,26 @@ def test_the_level_is_raised_only_when_all_nodes_are_known_to_support_it():
         cluster.settle()
         asked.enter([RaiseLevel(2)])
         cluster.wait(lambda: all(node.state.exchange.feature_level == 2 for node in cluster.running))
+
+
+def test_a_node_that_may_have_missed_an_upgrade_drops_no_field_of_a_list():
+    """At level 8, a node leaves `legacy_rules` out. At level 9, such a list would then get other rules."""
+    terms = OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0)
+    orders = tuple(NewOrder("ACME", "ann", side.label, side, *terms) for side in Side)
+    linked = NewList("ACME", "ann", "l1", ListType.OTO, orders, legacy_rules=True)
+    with old_cluster() as cluster:
+        leader = cluster.settle()
+        cluster.run_for(1.0)
+        leader.enter([RaiseLevel(8)])
+        cluster.wait(lambda: all(node.state.exchange.feature_level == 8 for node in cluster.running))
+        lagging = next(node for node in cluster.running if node is not leader)
+        assert lagging.member.encoded([linked])
+        cluster.network.cut_off(lagging.machine)
+        leader.enter([RaiseLevel(9)])
+        cluster.wait(lambda: leader.state.exchange.feature_level == 9 and not lagging.member.is_ready)
+        with pytest.raises(BusyError, match="does not know the feature level"):
+            lagging.member.submit([linked])
+        assert lagging.member.encoded([linked._replace(legacy_rules=None)])
 
 
 def test_the_leader_registers_the_configured_nodes_when_the_level_is_raised():
