@@ -425,6 +425,8 @@ class Nemesis:
             node = cluster.add_node()
         else:
             return False
+        if node.is_running and node in self._rotten:  # As a voter, it could leave the cluster without a majority.
+            return False
         if not node.is_running and self._random.random() < 0.5 and self._may_lose_disk(node):
             self._trusted.discard(node)
             node.wipe()
@@ -434,9 +436,10 @@ class Nemesis:
         return is_added
 
     def _promote_node(self) -> bool:
-        node_id = self._node().node_id
-        self._promoted_at[node_id] = self._cluster.scheduler.now
-        return self._enter(PromoteNode(node_id))
+        if (node := self._node()) in self._rotten:
+            return False
+        self._promoted_at[node.node_id] = self._cluster.scheduler.now
+        return self._enter(PromoteNode(node.node_id))
 
     def _remove_node(self) -> bool:
         """Removes a random node, unless another voter has lost its disk: the rest might then have no majority."""

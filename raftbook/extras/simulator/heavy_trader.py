@@ -93,13 +93,15 @@ class HeavyTrader:
         host, commands = self._random.choice(cluster.members), self._round()
         last_sequence = host.enter(commands, host.intake.batch_origin) + len(commands) - 1
         waits: list[int] = []
+        has_ended = False
 
         def is_over() -> bool:
-            return host.state.exchange.watermarks.get(host.intake.batch_origin, 0) >= last_sequence
+            return has_ended or host.state.exchange.watermarks.get(host.intake.batch_origin, 0) >= last_sequence
 
         for node in cluster.members:
             self._trade_honestly(node, is_over, waits)
         cluster.wait(lambda: is_over() and not any(node.has_work_left for node in cluster.members))
+        has_ended = True  # If the host restarts, its new origin must not keep the last honest trader going.
         require(max(waits) <= MOST_ENTRIES, f"an honest order has waited for {max(waits)} entries of a heavy trader")
         return max(waits)
 
