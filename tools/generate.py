@@ -20,8 +20,8 @@ from raftbook.engine import is_compiled
 from raftbook.formats.json import answers
 from raftbook.formats.json.forms import FORMS
 from raftbook.serving.api.http import answers as http_answers
-from raftbook.vocabulary.commands import TABLE
-from raftbook.vocabulary.fields import Time
+from raftbook.vocabulary.commands import TABLE, NewOrder
+from raftbook.vocabulary.fields import Time, fields_of
 from raftbook.vocabulary.types import (
     EventKind,
     HoldStatus,
@@ -110,7 +110,7 @@ def _event() -> str:
 def order_fields() -> str:
     """The type of the keywords of `buy` and `sell`. Words are plain strings, since nodes also read "IOC"."""
     lines = ["class OrderFields(TypedDict, total=False):", '    """The other keywords of `buy` and `sell`."""']
-    times = [field.name for field in fields(FORMS["new"]) if Time in get_args(field.type)]
+    times = [field.name for field in fields_of(NewOrder) if field.type == Time]
     for name, hint in get_type_hints(FORMS["new"]).items():
         if name not in ("symbol", "side", "quantity", "price", "account"):
             kind = get_args(hint)[0]

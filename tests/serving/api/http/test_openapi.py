@@ -12,6 +12,7 @@ import pytest
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import OPERATIONS, command_from_json
+from raftbook.formats.json.admission import mistaken_time
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.forms import FORMS
 from raftbook.formats.json.typed.spellings import value_of
@@ -212,12 +213,14 @@ async def test_a_field_accepts_exactly_the_values_that_its_schema_allows(documen
             changed = {**command, name: value}
             fits = check.fault_of_document(form, changed) is None
             try:
-                command_from_json(
+                read = command_from_json(
                     json.dumps(changed),
                     generate_client_order_id=lambda: "gw-1",
                     admit=lambda command, _: command,
                     decimals=OnlyContracts(),
                 )
+                if mistake := mistaken_time(read):
+                    raise mistake
             except InvalidCommandError as error:
                 if fits and not re.search(r"has more than 18 decimal places|is too large for", str(error)):
                     differing.append(f"{name}: {value!r} fits, and is refused: {error}")
