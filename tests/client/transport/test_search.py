@@ -7,9 +7,8 @@ from contextlib import AsyncExitStack
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.connection import connection_of
-from raftbook.client.transport.search import LOOK_AGAIN_S, Search
-from raftbook.client.values.answers import unexpected_answer
+from raftbook.client.transport.http import HttpExchange
+from raftbook.client.transport.search import LOOK_AGAIN_S
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.security.signing import format_key
 from raftbook.serving.process.node_app import NodeApp
@@ -311,16 +310,6 @@ async def test_a_session_reconnects_through_a_proxy_with_one_health_check_and_on
         assert proxy.paths == ["/readyz", "/v1/stream"]
 
 
-async def test_addresses_that_answer_with_429_in_turn_share_one_time_limit():
-    async with RaftbookClient("http://127.0.0.1:1", "http://127.0.0.1:2") as client:
-        connection = connection_of(client)
-        search = Search(connection.http, connection.nodes, 60)
-        assert search.busy_s == 60
-        search.failures.append(unexpected_answer(await anext(search), 429))
-        await asyncio.sleep(0.01)
-        assert 0 < search.busy_s < 60
-
-
 async def test_a_read_ends_in_time_if_all_addresses_are_ready_but_answer_it_with_429(venue, monkeypatch):
     monkeypatch.setattr("raftbook.client.policy.pacing.LONGEST_THROTTLE_S", 0.3)
     proxy, own = venue
@@ -328,6 +317,15 @@ async def test_a_read_ends_in_time_if_all_addresses_are_ready_but_answer_it_with
         await client.cluster()
         for address in (proxy, *own):
             address.page, address.page_prefix = 429, "/v1/book"
+        clock, request, deadlines = asyncio.get_running_loop().time, HttpExchange.request, []
+
+        def noted(http, url, method, path, *arguments, **options):
+            if path.startswith("/v1/book"):
+                deadlines.append(clock() + options["busy_timeout_s"])
+            return request(http, url, method, path, *arguments, **options)
+
+        monkeypatch.setattr(HttpExchange, "request", noted)
         with pytest.raises(ProblemError, match=r"has too many requests \(status 429\)"):
             async with asyncio.timeout(1.5):
                 await client.book("ACME")
+        assert max(deadlines) == pytest.approx(deadlines[0], abs=0.01), "all addresses share one time limit"
