@@ -16,7 +16,7 @@ lazy from raftbook.errors import RaftbookError, RefusedError
 lazy from raftbook.extras.sandbox.memory.exchange import MemoryExchange, in_memory
 lazy from raftbook.instance.handle import Instance
 
-__version__ = "0.16.0"
+__version__ = "0.17.0"
 
 # Compiled code throws into what it awaits in a deprecated way. As an error, this warning would replace the exception.
 warnings.filterwarnings("ignore", r"the \(type, exc, tb\) signature of throw", DeprecationWarning)

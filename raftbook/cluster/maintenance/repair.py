@@ -18,6 +18,7 @@ from raftbook.cluster.offline.node_folder import refuse_backup
 from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.cluster.replication.network.inquiry import Greeting
+from raftbook.cluster.replication.network.messages import LogNotice
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.errors import (
     ConfigError,
@@ -44,21 +45,23 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     """
     folder = config.node_folder(node_id, data_dir)
     refuse_backup(folder)
-    voter_count = 0 if config.node(node_id).joins else count_voters(config, folder)
+    voters = saved_voters(config, folder)
+    voter_count = len(voters) if node_id in voters else 0
     restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
     if voter_count == 1:
         raise ConfigError(
-            f"{node_id} is the only node in its configuration, so there is no peer to rebuild it from. Move {folder} "
+            f"{node_id} is the only voter of its cluster, so there is no peer to rebuild it from. Move {folder} "
             f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
             f"of one of them. If not, go back to a backup with {restore}, or start {node_id} with an empty exchange"
         )
     if voter_count == 2:
         # A recovering node has no vote. So no leader could be elected to commit the entry that ends its recovery.
         raise ConfigError(
-            f"cluster {config.cluster.name} has only two nodes: an empty node has no vote, and the other one alone is "
-            f"no majority, so neither could go on. Move {folder} away, let the other node go on alone with `raftbook "
-            f"node recover`, and run `raftbook node join URL --id {node_id}`. If the other node's files are lost too, "
-            f"stop it, move both folders away, and restore both nodes from one backup, this one with {restore}"
+            f"cluster {config.cluster.name} has only two voters: an empty node has no vote, and the other one alone "
+            f"is no majority, so neither could go on. Move {folder} away, let the other node go on alone with "
+            f"`raftbook node recover`, and run `raftbook node join URL --id {node_id}`. If the other node's files are "
+            f"lost too, stop it, move both folders away, and restore both nodes from one backup, this one with "
+            f"{restore}"
         )
     if not folder.is_dir():
         raise DataFolderError(
@@ -89,12 +92,13 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     return aside
 
 
-def count_voters(config: Config, folder: Path) -> int:
-    """Returns the number of voters in the configuration, or in the folder's saved node list if that is larger."""
-    if not folder.is_dir():
-        return len(config.founders)
-    with closing(FileDisk(folder)) as disk:
-        return max(len(config.founders), sum(node.is_voter for node in KeptNodes.read(disk).nodes.values()))
+def saved_voters(config: Config, folder: Path) -> list[str]:
+    """Returns the voters in the folder's saved list of nodes, or else the configured ones. The log may be damaged."""
+    table = KeptNodes().nodes
+    if folder.is_dir():
+        with closing(FileDisk(folder)) as disk:
+            table = KeptNodes.read(disk).nodes
+    return [node.node_id for node in table.values() if node.is_voter] or [node.id for node in config.founders]
 
 
 class Recovered(NamedTuple):
@@ -112,7 +116,7 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
     Raises:
         DataFolderError: there is no such folder, the node is running, or it has never caught up with its cluster.
         DamagedLogError, SnapshotError, StateDivergedError: its files cannot be trusted.
-        MajorityNeededError: the cluster can go on without it, or another node has more of the log.
+        MajorityNeededError: the cluster can go on without it, or another node has a newer log.
     """
     folder = config.node_folder(node_id, data_dir)
     refuse_backup(folder)
@@ -153,12 +157,19 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
                 f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first. To "
                 "practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
             )
-    last_index = storage.journal.last_index
-    for (peer, (host, port)), greeting in greetings.items():
-        if greeting.notice.commit_index > last_index:
+    journal = storage.journal
+    for (peer, (host, port)), (_, notice) in greetings.items():
+        if isinstance(notice, LogNotice):
+            # Raft's own order of logs. A deposed leader can have the longer log, and yet lack accepted commands.
+            is_newer = (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index)
+            end = f"ends with entry {notice.last_index:,} of term {notice.last_term}"
+        else:
+            is_newer, end = notice.commit_index > journal.last_index, f"has {notice.commit_index:,} committed entries"
+        if is_newer:
             raise MajorityNeededError(
-                f"{peer} at {host}:{port} has {greeting.notice.commit_index:,} committed entries, but {node_id} has "
-                f"only {last_index:,}, so nothing was changed. Stop {peer}, and run `raftbook node recover` there"
+                f"{peer} at {host}:{port} has a newer log, so nothing was changed. It {end}, but the log of {node_id} "
+                f"ends with entry {journal.last_index:,} of term {journal.last_term}. Stop {peer}, and run `raftbook "
+                "node recover` there"
             )
 
 

@@ -12,7 +12,6 @@ from structlog import get_logger
 
 from raftbook.basics.tasks import lasting
 from raftbook.cluster.replication.network.messages import (
-    REFERENCES_VERSION,
     Message,
     ReferencesReply,
     ReferencesRequest,
@@ -66,7 +65,6 @@ class ReferenceSupply:
     _is_ready: Callable[[], bool] = lambda: True
     is_failing: bool = False
     """Whether a peer had to answer the last search. The next one then asks the peers at once."""
-    _versions: dict[str, int] = field(default_factory=dict)
     _ids: count[int] = field(default_factory=lambda: count(1))
     _waiting: dict[tuple[str, int], asyncio.Future[bytes | None]] = field(default_factory=dict)
     _answering: set[asyncio.Task[None]] = field(default_factory=set)
@@ -80,11 +78,7 @@ class ReferenceSupply:
 
     # Queries between nodes.
 
-    def connected(self, peer: str, protocol_version: int) -> None:
-        self._versions[peer] = protocol_version
-
     def disconnected(self, peer: str) -> None:
-        self._versions.pop(peer, None)
         for asked, request_id in [*self._waiting]:
             if asked == peer:
                 self.answered(peer, ReferencesReply(request_id, None))
@@ -93,10 +87,8 @@ class ReferenceSupply:
         """Asks the index of a peer, or this node's own if `peer` is None. Raises NotReadyError."""
         if peer is None:
             return await self._history().ask(query, kind, timeout_s=timeout_s)
-        if self._versions.get(peer, REFERENCES_VERSION) < REFERENCES_VERSION:
-            raise NotReadyError(f"{peer} runs an earlier release")
         request = ReferencesRequest(next(self._ids), round(1_000 * timeout_s), msgspec.msgpack.encode(query))
-        if peer not in self._versions or len(request.query) > _MOST_BYTES or not self._send(peer, request):
+        if len(request.query) > _MOST_BYTES or not self._send(peer, request):
             raise NotReadyError(f"{peer} cannot be reached")
         waiting = self._waiting[peer, request.request_id] = asyncio.get_running_loop().create_future()
         try:

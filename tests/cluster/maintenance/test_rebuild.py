@@ -1,5 +1,6 @@
 """`raftbook node rebuild`: a node's files are set aside, nothing is deleted, and nobody is hurt."""
 
+from contextlib import closing
 from datetime import UTC, datetime
 
 import msgspec
@@ -7,8 +8,10 @@ import pytest
 
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.cluster.maintenance.repair import set_aside
+from raftbook.cluster.node.known_nodes import KeptNodes
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.errors import ConfigError, DataFolderError
+from raftbook.vocabulary.records import NodeRecord
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
@@ -64,6 +67,19 @@ def test_rebuild_refuses_a_two_node_cluster(tmp_path):
     folder.mkdir()
     three = load_config("local-3", {})
     two = msgspec.structs.replace(three, nodes=three.nodes[:2])
-    with pytest.raises(ConfigError, match="cluster local-3 has only two nodes"):
+    with pytest.raises(ConfigError, match="cluster local-3 has only two voters"):
         set_aside(two, "n1", tmp_path, NOW)
     assert folder.is_dir()
+
+
+@pytest.mark.parametrize(("voters", "words"), [(["n1"], "the only voter"), (["n1", "n3"], "only two voters")])
+@pytest.mark.parametrize("joins", [False, True])
+def test_rebuild_refuses_a_cluster_that_has_shrunk_whatever_the_configuration_lists(tmp_path, voters, words, joins):
+    three = load_config("local-3", {})
+    n1, *others = three.nodes
+    config = msgspec.structs.replace(three, nodes=(msgspec.structs.replace(n1, joins=joins), *others))
+    table = {one.id: NodeRecord(one.id, one.peer_address, one.api_address, one.id in voters, 2) for one in three.nodes}
+    with closing(FileDisk(tmp_path / "n1")) as disk:
+        KeptNodes(9, table).write(disk)
+    with pytest.raises(ConfigError, match=words):
+        set_aside(config, "n1", tmp_path, NOW)

@@ -1,14 +1,17 @@
 """`raftbook node recover`: a node gets the only vote, unless it runs or its files are no good."""
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.maintenance import repair
 from raftbook.cluster.maintenance.repair import vote_alone
 from raftbook.cluster.offline import StoredNode
-from raftbook.cluster.replication.network.messages import Binding
+from raftbook.cluster.replication.network.inquiry import Greeting
+from raftbook.cluster.replication.network.messages import Binding, ClusterNotice, LogNotice
 from raftbook.errors import DamagedLogError, DataFolderError, MajorityNeededError
 from tests.cluster.offline.written_node import ACME, WrittenNode
 from tests.support.single_node import single_node
@@ -74,6 +77,26 @@ async def test_recovery_is_refused_if_a_peer_may_belong_to_another_cluster(node,
             await asyncio.to_thread(vote_alone, config, "n1", tmp_path, accept_loss=True)
     assert "have their logs" not in str(refused.value)
     assert lists_of_voters(node) == []
+
+
+@pytest.mark.parametrize(
+    ("notice", "is_refused"),
+    [
+        (LogNotice(None, 3, last_term=2, last_index=4), True),
+        (LogNotice(None, 3, last_term=1, last_index=6), True),
+        (LogNotice(None, 5, last_term=1, last_index=5), False),
+        (LogNotice(None, 9, last_term=0, last_index=9), False),
+        (ClusterNotice(None, 6), True),
+        (ClusterNotice(None, 5), False),
+    ],
+)
+def test_recovery_is_refused_if_a_reachable_node_has_a_newer_log(node, tmp_path, monkeypatch, notice, is_refused):
+    """The log of n1 ends with entry 5 of term 1. A node of 0.16.0 tells only its commit index."""
+    node.close()
+    monkeypatch.setattr(repair, "ask_members", lambda *_: {("n4", ("peer", 7000)): Greeting(None, notice)})
+    with pytest.raises(MajorityNeededError, match=r"n4 .* a newer log") if is_refused else nullcontext():
+        vote_alone(THREE, "n1", tmp_path, accept_loss=True)
+    assert bool(lists_of_voters(node)) != is_refused
 
 
 def test_recovery_refuses_a_damaged_log(node, tmp_path):

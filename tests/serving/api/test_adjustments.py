@@ -159,7 +159,6 @@ async def test_a_debt_is_shown_in_the_dry_run_and_then_listed_until_it_is_paid(h
     (money,), (need,) = await read(http, "/v1/money"), await read(http, "/v1/needs")
     assert (money["debts"], money["debtors"]) == (owed, tried["shortfalls"])
     assert f"alice owes {owed};" in need["detail"]
-    assert (await read(http, "/v1/adjustments", payments=True))[0]["to_account"] == "bob"
     await enter(http, {"op": "cancel_all", "account": "alice"})
     assert (await read(http, "/v1/needs"), "debts" in (await read(http, "/v1/money"))[0]) == ([], False)
 

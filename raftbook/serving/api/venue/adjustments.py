@@ -65,7 +65,6 @@ from raftbook.vocabulary.types import MAX_INTEGER, Number, Role, Side
 _TAG: Final = "Corrections"
 _CURSOR: Final = integer_parameter("cursor", f"The {CURSOR_HEADER} of the page before.", minimum=1)
 _LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
-_PAYMENTS: Final = flag_parameter("payments", "Has no effect, so leave it out. A later release refuses it.")
 
 _OF_CLUSTER: Final = (RaiseLevel, AddNode, PromoteNode, RemoveNode)
 """Commands that a dry run refuses, since their outcomes depend on more than the state."""
@@ -104,7 +103,7 @@ class AdjustmentHandlers(Handlers):
     @read_endpoint(
         "/v1/adjustments",
         list[documents.Adjustment],
-        query=(SORT, _CURSOR, _LIMIT, _PAYMENTS),
+        query=(SORT, _CURSOR, _LIMIT),
         tag=_TAG,
         headers={CURSOR_HEADER: "If there is more: the `cursor` of the next page."},
         role=Role.ADMIN,
