@@ -118,7 +118,7 @@ class LedgerLine(TypedDict):
     `balance` is null if the history of the node lacks what is needed to know it. A `trade` and its `fee` have a
     `trade_id`, a `symbol` and the account's `order_id`. A fee that the account collects has no `order_id`. A
     `settlement` has the `symbol` of its contract. A `deposit`, a `withdraw` and a `transfer` have a `reference` and its
-    `owner`, and a `transfer` has the `other_account`.
+    `owner`, and a `transfer` has the `other_account`. A capture has the `hold_reference` of its hold.
 
     A correction has the fields of what it corrects, and an `explanation`. A `dividend` has a `reference`, and the
     `dividend_asset` on which it was paid. A `payment` has a `reference` and an `explanation`. All three have an
@@ -150,6 +150,7 @@ class LedgerLine(TypedDict):
     order_id: NotRequired[OrderId]
     reference: NotRequired[Reference]
     owner: NotRequired[AccountName]
+    hold_reference: NotRequired[Reference]
     other_account: NotRequired[AccountName]
     adjustment_id: NotRequired[OrderId]
     explanation: NotRequired[str]

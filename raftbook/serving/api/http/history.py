@@ -195,6 +195,7 @@ def _ledger_line(line: LedgerChange) -> Json:
         ("order_id", change.order_id),
         ("reference", line.reference),
         ("owner", line.owner),
+        ("hold_reference", line.hold_reference),
         ("other_account", change.other_account),
     ):
         if value is not None:
