@@ -133,14 +133,15 @@ class Caller:
                 self.rules.of_keys.check_not_overdrawn(self.record.key_id)
             self.count_more(size - 1)
 
-    def count_orders(self, command: object) -> None:
-        """Charges a list one request per order or leg, and a payment its new payees. Only the latter raises.
-
-        The command itself must already have been counted once.
-        """
+    def count_payees(self, command: object) -> None:
+        """Charges a payment its new payees. Raises a 409 problem, and charges none, if they are too many."""
         record, payees = self.record, self.rules.payees
         if isinstance(command, (Transfer, TransferList)) and record and payees and not self.sees_all:
+            self.check_command(command)
             payees.take(record, command)
+
+    def count_orders(self, command: object) -> None:
+        """Charges a list one request per order or leg. The command itself must already have been counted once."""
         if isinstance(command, NewList):
             self.count_more(len(command.orders) - 1)
         elif isinstance(command, TransferList):

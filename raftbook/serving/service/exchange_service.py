@@ -208,6 +208,7 @@ class CommandChannel(ABC):
                         if request.stamp is None:
                             raise
                         request.command = admission_refusal(caller, forbidden)
+                caller.count_payees(request.command)
                 caller.count_orders(request.command)
             except RaftbookError as error:
                 others += refused([request], error)

@@ -276,7 +276,9 @@ class NodeExchangeService(ExchangeService):
                     await self.slices.yield_now()
                     allowed.append(await self.with_trade_terms(caller, element, lookups))
                 else:
-                    allowed.append(self.completed(caller, element))
+                    command = self.completed(caller, element)
+                    caller.count_payees(command)
+                    allowed.append(command)
             except NotReadyError, BusyError, StorageFullError:
                 raise
             except RaftbookError as error:

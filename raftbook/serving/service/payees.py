@@ -28,7 +28,7 @@ class NewPayees:
         self._full_at_s: dict[str, float] = {}
 
     def take(self, key: KeyRecord, command: Transfer | TransferList) -> None:
-        """Counts the command's new payees. Raises a 409 problem, which is never logged, and so is never final."""
+        """Counts the command's new payees. Raises a 409 problem, which uses up no reference."""
         parts = command.legs if isinstance(command, TransferList) else (command,)
         named = {part.to_account for part in parts if part.to_account is not None and not key.is_for(part.to_account)}
         known, now_s = self._payees.setdefault(key.key_id, {}), self._clock()

@@ -71,3 +71,19 @@ async def test_a_stamped_transfer_is_not_refused_finally(spent):
         await stream.say("transfer", **payment("new", "r"), stamp=stamp)
         error = (await stream.hear())["error"]
     assert (error["code"], "is_final" in error) == ("too_many_payees", False)
+
+
+@pytest.mark.parametrize("is_stamped", [False, True])
+async def test_each_command_of_a_batch_fails_alone_and_a_refusal_uses_up_nothing(spent, monkeypatch, is_stamped):
+    monkeypatch.setattr(payees, "MOST_AT_ONCE", 3)
+    legs = [{"op": "transfer", "asset": "USD", "amount": "1", "to_account": name} for name in "xy"]
+    batch = [
+        {"op": "transfer_list", "account": "bob", "reference": "two", "legs": legs},
+        *({"op": "transfer", **payment(name, name)} for name in "cda"),
+        {"op": "cancel_all", "account": "bob"},
+    ]
+    stamp = {"stamp": f"1.1.0.{spent.service.log_time_now + 10**10}"} if is_stamped else {}
+    async with spent.client(FOR_BOB) as bob:
+        assert_refused(await bob.post("/v1/transfers", json=payment("z", "z") | {"account": "cat"}), 403, "forbidden")
+        reports = (await bob.post("/v1/commands", json=batch, params=stamp)).json()
+    assert [one.get("reason") for one in reports] == ["too_many_payees", None, "too_many_payees", None, None]

@@ -16,7 +16,8 @@ ReportReasonWord = Annotated[
     str,
     Meta(
         extra_json_schema={
-            "enum": [*(reason.value for reason in Reason), "forbidden", "orders_refused", TOO_EARLY, TOO_LATE, PASSED]
+            "enum": [reason.value for reason in Reason]
+            + ["forbidden", "orders_refused", "too_many_payees", TOO_EARLY, TOO_LATE, PASSED]
         }
     ),
 ]

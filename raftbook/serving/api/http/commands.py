@@ -67,7 +67,7 @@ def _endpoints(command: str, tag: str, description: str, *routes: _Route, exampl
                 problem_codes.SUBMITTING,
                 problem_codes.ONE_COMMAND if is_one else problem_codes.STAMPED,
                 problem_codes.NEW_ORDERS if not is_one or COMMANDS[command] in OF_NEW_ORDERS else {},
-                problem_codes.PAYING if command in (MANY, "transfer", "transfer_list") else {},
+                problem_codes.PAYING if command in ("transfer", "transfer_list") else {},
                 problem_codes.WAIVING if command in (MANY, "waive_references") else {},
                 problem_codes.WITH_BODY,
             ),
@@ -530,6 +530,7 @@ async def _submit(service: NodeExchangeService, op: str, request: Request, query
     command = ids.with_replace_id(command, 0)
     if op == "correct_trade":
         command = await service.with_trade_terms(caller, command)
+    caller.count_payees(command)
     warnings = ReportWarnings(service.reads, caller, [command])
     (report,) = await service.submit(caller, [command], wait_s, warnings.look_at_receivers)
     log_index, writer = service.reads.state.index, service.writer(caller)
