@@ -326,13 +326,15 @@ class Reads(Connected):
         account: AccountLike = UNSET,
         reference: IdLike,
         owner: AccountLike = UNSET,
+        from_time: TimeLike | None = None,
         **read: Unpack[ReadOptions],
     ) -> Payment:
         """Returns what became of a payment or a hold: its `status`, its `transfers`, and its `hold` or its refusal.
 
-        `owner` is as in `transfers`. It warns if the history lacks a part in which the payment may be.
+        `owner` is as in `transfers`. It warns if the history lacks a part in which the payment may be. The status is
+        then `unknown`, and not `not_found`. With a `from_time` before the first try, older parts do not matter.
         """
-        ask = self._ask("/v1/payment", account, **_payment(reference, owner))
+        ask = self._ask("/v1/payment", account, **_payment(reference, owner), **times(from_time=from_time))
         payment = cast("Payment", document_of(await ask(read)))
         if "complete_from" in payment:
             lack = f"this node does not know everything from before log index {payment['complete_from']}"

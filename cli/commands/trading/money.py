@@ -195,6 +195,7 @@ def payment(
     reference: str = typer.Argument(metavar="REFERENCE", help="The reference of the payment, the list or the hold."),
     account: str | None = options.text("--account", "ACCOUNT", "The account that asks."),
     owner: str | None = options.text("--owner", "ACCOUNT", "The reference's owner, if that is another account."),
+    from_time: int | None = options.text("--from", "TIME", "A time before the first try.", parser=options.bound),
     read: options.Read,
     access: Access,
     output: options.Output = None,
@@ -203,8 +204,8 @@ def payment(
     names: dict[str, Any] = {"account": options.or_unset(account), "owner": options.or_unset(owner), **read._asdict()}
 
     async def look_up(client: RaftbookClient) -> Payment:
-        found = await client.payment(reference=reference, **names)
-        if found["status"] == "not_found":
+        found = await client.payment(reference=reference, from_time=from_time, **names)
+        if found["status"] in ("not_found", "unknown"):
             for name in dict.fromkeys((account, owner)):
                 await warn_of_account(client, name)
         return found
@@ -213,7 +214,9 @@ def payment(
         found = talk(access, look_up)
     tell_gap(found.get("complete_from", 0))
     print_result(dict(found), output, payment_lines)
-    if found["status"] == "not_found" and owner is None:
+    if found["status"] == "unknown" and from_time is None:
+        tell("it may be in the part that the history lacks; if it was first sent later, say when with --from TIME")
+    if found["status"] in ("not_found", "unknown") and owner is None:
         tell("a reference belongs to the payer; for a payment that another account made, add --owner ACCOUNT")
 
 

@@ -316,6 +316,8 @@ class Page(Struct, frozen=True, array_like=True):
     complete_from: int
     answers: list[FoundItem]
     cursor: Cursor | None = None
+    complete_since: int = 0
+    """The time of `complete_from`. Only a search for a payment sets it."""
 
 
 class KnownReference(NamedTuple):

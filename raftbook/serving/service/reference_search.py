@@ -150,7 +150,7 @@ async def whereabouts_of(service: Service, account: str, reference: str, wait_s:
     time, hold = (None, None) if row is None or row.reason is not None else (row.time, row.hold)
     if time is None and not is_complete:
         known = await _search(service, [(account, reference)], wait_s)
-        is_complete = not known.has_hole
+        is_complete = not known.has_hole and not waived_index_of(service.state)
         if (found := known.found[0]) is not None:
             time, hold = found.time, found.value if isinstance(found.value, HoldRecord) else None
     if hold is not None and (hold.ended_at is None or hold.captured_in_parts):

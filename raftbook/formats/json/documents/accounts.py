@@ -97,13 +97,14 @@ class Payment(TypedDict):
 
     A payment is `accepted` or `refused`. A hold has the `hold` and its `status`, unless it was refused. The exchange
     remembers a refusal for 30 days. `not_found` says nothing about a payment that is still on its way.
+    `unknown` means that the history lacks a part in which the payment may be.
     `transfers` has what it has moved, newest first, and at most 10,000 rows. With `complete_from`, the node's history
     lacks something before that log index, so an older payment may be missing.
     """
 
     owner: AccountName
     reference: Reference
-    status: Literal["accepted", "refused", "open", "captured", "released", "expired", "not_found"]
+    status: Literal["accepted", "refused", "open", "captured", "released", "expired", "not_found", "unknown"]
     transfers: list[Event]
     hold: NotRequired[Hold]
     reason: NotRequired[ReportReasonWord]

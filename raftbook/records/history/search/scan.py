@@ -7,6 +7,7 @@ from typing import Final
 
 from raftbook.records.history.blocks import block_at, block_of_order, read_block, read_fresh
 from raftbook.records.history.conversion import large_blocks_with
+from raftbook.records.history.items import place_of
 from raftbook.records.history.lookups import Find
 from raftbook.records.history.postings import (
     ANYBODY,
@@ -26,6 +27,17 @@ from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side
 type Steps[T] = Generator[None, None, T]
 """A search as a generator: it yields to let other searches run, and returns its result."""
 _ENDED: Final = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
+
+
+def complete_since(reader: Reader) -> int:
+    """Returns the time from which the history is complete."""
+    connection, complete_from = reader.connection, reader.extent.complete_from
+    if not complete_from:
+        return 0
+    block = block_at(connection, "last_index", complete_from)
+    items = read_fresh(connection) if block is None else read_block(connection, block)
+    places = map(place_of, items)
+    return next((place.timestamp for place in places if place.log_index >= complete_from), MAX_INTEGER)
 
 
 def block_range(connection: Connection, question: Find) -> HistoryBlocks:

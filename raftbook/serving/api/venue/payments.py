@@ -15,7 +15,7 @@ from raftbook.records.history.items import decode_hold
 from raftbook.records.history.lookups import Find, Page
 from raftbook.serving.api.http import problem_codes
 from raftbook.serving.api.http.endpoint import MANY, Copy, Endpoint, Handlers, HttpAnswer, read_endpoint
-from raftbook.serving.api.http.history import OF_ACCOUNT, OWNER, REFERENCE, of_payment
+from raftbook.serving.api.http.history import FROM_TIME, OF_ACCOUNT, OWNER, REFERENCE, of_payment
 from raftbook.serving.api.reading.body import command_reader, read_array
 from raftbook.serving.api.reading.query import READ_PARAMETERS, Query, settle_read
 from raftbook.serving.server.formats.slices import Items
@@ -30,10 +30,13 @@ _COST_OF_REPEAT: Final = 10
 _PER_REQUEST: Final = 10
 """Looking up this many payments counts as one request in the rate limits."""
 _REFERENCE: Final = REFERENCE._replace(description="The reference of the payment.", required=True)
+_SENT: Final = FROM_TIME._replace(
+    description="A time before the first try. The history must be complete only from then."
+)
 
 
 class PaymentHandlers(Handlers):
-    @read_endpoint("/v1/payment", documents.Payment, query=(OF_ACCOUNT, _REFERENCE, OWNER), tag="History")
+    @read_endpoint("/v1/payment", documents.Payment, query=(OF_ACCOUNT, _REFERENCE, OWNER, _SENT), tag="History")
     async def get_payment(self, request: Request, query: Query) -> HttpAnswer:
         """What became of a payment or a hold, by its reference.
 
@@ -67,6 +70,11 @@ class PaymentHandlers(Handlers):
         payment["transfers"] = Items(transfers, lambda item: Raw(event_text(item, {})))
         # One transfer shows that its entry is there, but a hold may have paid in several entries.
         may_lack = bool(hold.captured_amount) if hold is not None and "hold" in payment else not transfers
+        if payment["status"] == "not_found":
+            # `until` depends on whether the owner has used the reference, which other accounts must not learn.
+            lacks_until = min(page.complete_since, until) if asks_as_owner else page.complete_since
+            if may_lack := query["from_time"] < lacks_until:
+                payment["status"] = "unknown"
         if page.complete_from and may_lack:
             payment["complete_from"] = page.complete_from
         return HttpAnswer(payment, log_index)

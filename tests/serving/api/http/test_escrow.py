@@ -199,6 +199,24 @@ async def test_a_payment_is_known_after_it_has_left_the_table_and_the_history(se
 
 
 @pytest.mark.usefixtures("held")
+async def test_a_payment_that_the_history_may_have_lost_is_unknown(service, http):
+    async def status(reference, **more):
+        return (await get(http, "/v1/payment", **{"account": "alice", "reference": reference, **more}))["status"]
+
+    await leave_the_table(service, http)
+    assert await status("never") == "not_found"
+    service.pass_time(31 * DAY_NS)
+    while service.history.store.retention.remove_before(service.log_time_now):
+        pass
+    await post(http, "/v1/deposits", {**ONE, "reference": "late"})
+    later = service.log_time_now + 1
+    service.pass_time(31 * DAY_NS)
+    assert [await status("never"), await status("never", from_time=later)] == ["unknown", "not_found"]
+    assert await status("late", from_time=later) == "accepted"
+    assert {await status(name, account="cat", owner="alice") for name in ("late", "never")} == {"unknown"}
+
+
+@pytest.mark.usefixtures("held")
 @pytest.mark.parametrize("reference", ["first", "deal"])
 async def test_a_payment_that_does_not_involve_the_account_is_not_found_with_any_key(http, reference):
     assert (await get(http, "/v1/payment", account="cat", owner="alice", reference=reference))["status"] == "not_found"
