@@ -70,18 +70,21 @@ class NodeDecimals(Decimals):
             return {}
         return {"account": DEFAULT_ACCOUNT if is_empty else self.own_account or DEFAULT_ACCOUNT}
 
-    def check_payment(self, asset: str, amount: str) -> None:
-        """Raises InvalidCommandError if there is no such asset, or if a plain amount has more decimals than it."""
-        decimals = self._assets.get(asset)
-        if decimals is None and (decimals := self._latest_assets.get(asset)) is None:
-            near = nearest(asset, self._latest_assets)
+    def check_payment(self, asset: str, amount: str) -> str:
+        """Returns the asset's own spelling. Raises InvalidCommandError if it is unknown, or has too few decimals."""
+        known = self._assets if asset in self._assets else self._latest_assets
+        fitting = [asset] if asset in known else [one for one in known if one.casefold() == asset.casefold()]
+        if len(fitting) != 1:
+            near = fitting or nearest(asset, known)
             hint = f"did you mean {' or '.join(near)}?" if near else "`raftbook asset list` shows all"
             raise InvalidCommandError(f"asset: there is no asset {asset[:40]}; {hint}", "asset")
+        decimals = known[asset := fitting[0]]
         whole, _, fraction = amount.partition(".")
         if len(fraction.rstrip("0")) > decimals and (whole + fraction).isdecimal():
             raise InvalidCommandError(
                 f"amount: {amount} has more decimals than {asset}, which has {decimals}", "amount"
             )
+        return asset
 
     def may_be_for_contract(self, command: Mapping[str, object], /) -> bool:
         """Whether the command has a price of zero or less and may be for a contract. Only contracts allow such prices.

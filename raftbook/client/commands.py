@@ -127,7 +127,7 @@ class Commands(Connected):
         """Submits `commands` together and returns their definite reports, in the same order.
 
         `commands` may be a data frame of pandas, with a column for each field. An empty cell is a field that is not
-        given. `submit_list`, `submit_once` and `pipeline` take a data frame too.
+        given, unless None is refused there. `submit_list`, `submit_once` and `pipeline` take a data frame too.
 
         One node gets all the commands and executes them in order. If it fails, or does not execute them in time, the
         client submits them to the next node, for up to `wait_s` in total. Each command runs only once, and its report

@@ -285,7 +285,7 @@ def test_a_key_for_some_accounts_does_not_learn_which_payees_exist(both):
 @pytest.mark.parametrize(
     ("row", "fault"),
     [
-        ("boss,alice,eur,1,x", "line 3: asset: there is no asset eur; did you mean EUR?"),
+        ("boss,alice,EUX,1,x", "line 3: asset: there is no asset EUX; did you mean EUR?"),
         ("boss,alice,EUR,0.125,x", "line 3: amount: 0.125 has more decimals than EUR"),
     ],
 )

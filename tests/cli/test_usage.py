@@ -187,7 +187,7 @@ class TestWrongUsage:
             (("submit", "--file", "no-such-file"), ["no-such-file", "a file of orders"]),
             (("submit", "--file", "-", "--side", "buy"), ["--file", "--side"]),
             (("submit", "--file", "-", "--type", "limit"), ["--file", "--type has no effect"]),
-            (("submit", "--file", "-", "--account", "default"), ["--file", "--account has no effect"]),
+            (("submit", "--file", "-", "--symbol", "ACME"), ["--file", "--symbol has no effect"]),
             (("submit", "--file", "-", "--wait", "pending"), ["--file", "--wait has no effect"]),
             (("cancel",), ["--order-id, --client-order-id: neither is given"]),
             ((*BUY, "--quantity", "1", "--valid-for", "1000000"), ["--valid-for: ", "86400"]),

@@ -76,6 +76,46 @@ def test_a_missing_value_never_becomes_another_payment(venue):
         venue.transfer_list(7, [{**CRAFT[0], "account": None}], reference="l")
 
 
+HOLD = {"op": "hold", "account": "7", "asset": "GOLD", "amount": 5, "reference": "h", "to_account": "bob"}
+CAPTURE = {"op": "capture", "hold": "h", "amount": 1, "keep_rest": True}
+
+
+def frame_of(*rows):
+    import pandas as pd  # noqa: PLC0415 (slow to import)
+
+    return pd.DataFrame(rows)
+
+
+@pytest.mark.parametrize(
+    ("row", "field"),
+    [
+        (HOLD | {"reference": "other"}, "to_account"),
+        ({"op": "capture", "account": "7", "reference": "h"}, "amount"),
+        ({"op": "set_fees", "symbol": "ACME"}, "account"),
+    ],
+)
+def test_an_empty_cell_of_a_data_frame_is_refused_like_none_and_holds_up_no_cancel(venue, row, field):
+    with pytest.raises(InvalidCommandError, match=f"{field}: row 1 of the data frame has none"):
+        venue.submit_many(frame_of(HOLD, row | {field: None}))
+    reports = venue.submit_many(frame_of(HOLD, row | {field: None}, {"op": "cancel_all", "account": "7"}))
+    assert [one.get("field") or one["status"] for one in reports] == ["accepted", field, "accepted"]
+    assert free(venue, 7)["GOLD"] == 95
+
+
+@pytest.mark.parametrize("field", ["account", "amount", "keep_rest"])
+def test_an_empty_cell_of_a_leg_is_refused_like_none(venue, field):
+    with pytest.raises(InvalidCommandError, match=f"{field}: row 0 of the data frame has none"):
+        venue.transfer_list(7, frame_of(CAPTURE | {field: None}), reference="l")
+
+
+def test_a_data_frame_may_leave_the_columns_of_other_ops_empty(venue):
+    rows = {"op": "add_asset", "asset": "GEM", "decimals": 0}, HOLD
+    reports = venue.submit_many(frame_of(*rows, HOLD | {"op": "withdraw", "reference": "w", "to_account": None}))
+    reports.append(venue.transfer_list(7, frame_of(CAPTURE, CRAFT[0]), reference="part"))
+    reports.append(venue.transfer_list(7, frame_of({"op": "release", "hold": "h"}, CRAFT[1]), reference="rest"))
+    assert [one["status"] for one in reports] == ["accepted"] * 5
+
+
 def test_the_command_line_says_what_has_moved(tmp_path):
     def run(*arguments):
         finished = CliRunner().invoke(app, [*arguments, "--url", url, "-o", "table"])

@@ -28,7 +28,7 @@ app = typer.Typer()
 
 WITH_FILE: Final = (
     *("words", "file", "batch", "resume", "from_line", "sheet", "named", "op", "allow_doubtful", "dry_run", "output"),
-    *Access._fields,
+    *("account", "asset", *Access._fields),
 )
 """Parameters of `submit` that go with --file."""
 CHANGES: Final = ("price", "quantity", "stop_price", "display_quantity", "expire_time")
@@ -45,7 +45,7 @@ Order = Annotated[
     Any,
     options.fields_of_command(
         NewOrder,
-        account=ORDER_NAME["account"],
+        account=f"{ORDER_NAME['account']} With --file: the account of all payments, such as the payer.",
         client_order_id="Your id for the order or linked group. If a submission fails, repeat it with the same id.",
         order_type="The order type (default: limit). limit and stop_limit need --price; stop and stop_limit need "
         "--stop-price or --trailing-percent.",
@@ -90,6 +90,7 @@ def submit(
     op: str | None = options.choice(
         "--op", ["deposit", "withdraw", "transfer"], "With --file: all rows of the table are such payments."
     ),
+    asset: str | None = options.text("--asset", "ASSET", "With --file: the asset of all payments."),
     allow_doubtful: bool = options.flag(
         "--allow-doubtful", "With --file: also send doubtful rows, such as those with an empty account or an old date."
     ),
@@ -115,16 +116,16 @@ def submit(
         order = with_words(order, words)
     if file is not None:
         _check_options_with_file(context)
-        given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful, op)
+        given = FileOptions(batch, resume, from_line, sheet, named or (), allow_doubtful, op, order["account"], asset)
         if dry_run:
             dry_run_file(file, given, access=access, output=output)
         else:
             submit_file(file, given, access=access, output=output)
         return
-    if batch is not None or resume or from_line > 1 or sheet is not None or named or op or allow_doubtful:
+    if batch is not None or resume or from_line > 1 or sheet is not None or named or op or asset or allow_doubtful:
         raise WrongUsageError(
-            "--column, --op, --batch, --resume, --from-line, --sheet and --allow-doubtful need --file; add a file, or "
-            "leave them out"
+            "--column, --op, --asset, --batch, --resume, --from-line, --sheet and --allow-doubtful need --file; add a "
+            "file, or leave them out"
         )
     has_amount = order["spend"] is not None or order["proceeds"] is not None
     for name in ("symbol", "side") if has_amount else ("symbol", "side", "quantity"):

@@ -1,8 +1,8 @@
 """`raftbook submit --file`: submits many commands in order, and prints their reports in the same order.
 
-A regular file is read and checked before anything is sent (order_file.py). A pipe is read line by line, so that a
-program can wait for the answer to one line before it writes the next. A line that is not a command gets a rejection in
-its place.
+A regular file is read and checked before anything is sent (order_file.py), and so is a table from a pipe. Other pipes
+are read line by line, so that a program can wait for the answer to one line before it writes the next. A line that is
+not a command gets a rejection in its place.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ import stat
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
@@ -138,28 +138,27 @@ def commands_of(
     """
     name = _name_of(file)
 
-    def check(payees: Mapping[str, int]) -> None:
-        check_payees(name, payees, access, refuses_typos=reader.is_table_of_payments and not options.allow_doubtful)
+    def checked(lines: Iterable[Line], *, is_pipe: bool = False) -> OrderFile:
+        batch, first, skips = options.batch or "", options.from_line, is_pipe and not reader.is_whole
+        order_file = OrderFile(name, lines, rows, batch=batch, decimals=decimals, from_line=first, skips_faults=skips)
+        if order_file.has_orders and not (options.resume or is_pipe):
+            refuse_repeats(name, (_with_account(one, decimals) for one in order_file.commands(first)), access, retry_s)
+        refuses_typos = reader.is_table_of_payments and not options.allow_doubtful
+        check_payees(name, order_file.payees, access, refuses_typos=refuses_typos)
+        return order_file
 
     with opened(file) as descriptor, SpooledTemporaryFile(MEMORY_BYTES) as rows:
         status = os.fstat(descriptor)
         # An empty file on standard input is treated like a pipe that ends at once.
         if stat.S_ISREG(status.st_mode) and (status.st_size or file != STDIN):
             reader = options.reader(decimals, is_live=False)
-            lines = lines_of_file(name, descriptor, decimals, reader)
-            order_file = OrderFile(
-                name, lines, rows, batch=options.batch or "", decimals=decimals, from_line=options.from_line
-            )
-            if order_file.has_orders and not options.resume:
-                commands = (_with_account(one, decimals) for one in order_file.commands(options.from_line))
-                refuse_repeats(name, commands, access, retry_s)
-            check(order_file.payees)
+            order_file = checked(lines_of_file(name, descriptor, decimals, reader))
             yield _from_file(order_file.commands(options.from_line), decimals), order_file.count
         elif options.batch is None and not options.resume:
             reader = options.reader(decimals, is_live=True)
             arriving = lines_of_pipe(name, descriptor, decimals, reader)
-            entries = _from_pipe(arriving, options.from_line, lost_answers, decimals, retry_s)
-            yield _with_checked_payees(entries, lambda: is_dry or reader.is_table_of_payments, check), None
+            lines = _held_back(arriving, lambda: is_dry or reader.is_whole, partial(checked, is_pipe=True))
+            yield _from_pipe(lines, options.from_line, lost_answers, decimals, retry_s), None
         else:
             option = "--resume" if options.resume else "--batch"
             raise WrongUsageError(
@@ -366,21 +365,19 @@ async def _from_pipe(
         yield await retried(partial(with_account, command), retry_s)
 
 
-async def _with_checked_payees(
-    entries: AsyncIterator[FileCommand | Json], may_wait: Callable[[], bool], check: Callable[[dict[str, int]], None]
-) -> AsyncIterator[FileCommand | Json]:
-    """Holds the entries of a pipe back until its end, and checks their payees, unless somebody waits for each."""
-    held, payees = [], dict[str, int]()
-    async for entry in entries:
-        if not may_wait():
-            yield entry
-            continue
-        held.append(entry)
-        if isinstance(entry, FileCommand):
-            payees |= {payee: entry.line for payee in entry.payees if payee not in payees}
-    await asyncio.to_thread(check, payees)
-    for entry in held:
-        yield entry
+async def _held_back(
+    lines: AsyncIterator[Line], may_wait: Callable[[], bool], check: Callable[[list[Line]], object]
+) -> AsyncIterator[Line]:
+    """Holds the lines of a pipe back until its end, and checks them, unless somebody waits for each."""
+    held = []
+    async for line in lines:
+        if may_wait():
+            held.append(line)
+        else:
+            yield line
+    await asyncio.to_thread(check, held)
+    for line in held:
+        yield line
 
 
 def refusal(line: int, error: InvalidCommandError) -> Json:

@@ -57,6 +57,8 @@ class FileOptions(NamedTuple):
     columns: Sequence[str] = ()
     allow_doubtful: bool = False
     op: str | None = None
+    account: str | None = None
+    asset: str | None = None
 
     def reader(self, decimals: NodeDecimals, *, is_live: bool) -> OrderFileReader:
         today = datetime.now(UTC).date()
@@ -67,6 +69,8 @@ class FileOptions(NamedTuple):
             today=today,
             allows_doubtful=self.allow_doubtful,
             op=self.op,
+            account=self.account,
+            asset=self.asset,
             check_payment=decimals.check_payment,
         )
 
@@ -201,6 +205,7 @@ class OrderFile:
         batch: str = "",
         decimals: Decimals | None = None,
         from_line: int = 1,
+        skips_faults: bool = False,
     ) -> None:
         """Reads and checks all lines. `rows` is an empty file that holds the commands until they are sent.
 
@@ -230,7 +235,7 @@ class OrderFile:
                 keys.append(command.order_key)
             row = _encoder.encode((command.line, command.order_key, command.has_empty_account, command.document))
             self._rows.write(row.replace(b"\n", b" ") + b"\n")  # An array may be written over several lines.
-        if faults:
+        if faults and not skips_faults:
             raise UnreadableLinesError(_explained(name, faults), faults)
         self._equal_after = Counter(key for key, following in pairwise(sorted(keys)) if key == following)
 

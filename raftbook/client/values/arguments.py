@@ -85,7 +85,7 @@ def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> 
 def _document(command: _Fields, new_id: Callable[[], str], with_ids: Callable[[_Fields], _Fields]) -> _Fields:
     command = plain_fields(with_ids(command))
     array = "orders" if "orders" in command else "legs" if "legs" in command else None
-    if array is not None and isinstance(items := _rows_if_frame(command[array]), list | tuple):
+    if array is not None and isinstance(items := _rows_if_frame(command[array], array), list | tuple):
         copies = [dict(plain_fields(with_ids(one))) if isinstance(one, Mapping) else one for one in items]
         if array == "legs" and any(isinstance(one, dict) and one.get("account", "") is None for one in copies):
             raise InvalidCommandError(_NO_ACCOUNT, "legs")
@@ -197,8 +197,9 @@ def is_lazy(value: object) -> bool:
     return isinstance(value, Iterable) and not (isinstance(value, Sequence | Mapping) or is_frame(value))
 
 
-def _rows_if_frame[Commands](commands: Commands) -> Commands:
-    return cast("Commands", rows_of(commands, _all_fields())) if is_frame(commands) else commands
+def _rows_if_frame[Commands](commands: Commands, array: str = "") -> Commands:
+    are_legs = array == "legs"
+    return cast("Commands", rows_of(commands, _all_fields(), are_legs=are_legs)) if is_frame(commands) else commands
 
 
 def shortened(value: object) -> str:

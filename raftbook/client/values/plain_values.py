@@ -12,9 +12,9 @@ from typing import Any, Final
 from msgspec import Raw
 
 from raftbook.errors import InvalidCommandError
+from raftbook.formats.json.forms import refuses_empty
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.json.typed.spellings import field_named, value_of
-from raftbook.vocabulary.commands import COMMANDS, OF_TRADERS
 
 _READY: Final = frozenset({str, int, bool, type(None), Raw})
 _EXACT_UP_TO: Final = 2**53
@@ -66,11 +66,11 @@ def is_frame(value: object) -> bool:
     return _is_of("pandas", "DataFrame", value)
 
 
-def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
+def rows_of(frame: Any, fields: Collection[str], *, are_legs: bool = False) -> list[dict[str, object]]:
     """Returns the rows of a data frame as dicts, without empty cells.
 
     An index becomes a field if its name is in `fields` or means the account, and no column has that field. Raises
-    InvalidCommandError if the frame has accounts, but a trader's command lacks one.
+    InvalidCommandError for an empty cell whose default could move other money.
     """
     missing = set(fields) - set(map(_field_of, frame.columns))
     if indexes := [name for name in frame.index.names if _field_of(name) in missing]:
@@ -85,15 +85,17 @@ def rows_of(frame: Any, fields: Collection[str]) -> list[dict[str, object]]:
         for row, value, is_given in zip(rows, values, column.notna(), strict=True):
             if is_given:
                 row[str(name)] = value
-    if accounts := [str(name) for name in frame.columns if _field_of(name) == "account"]:
-        ops = [_op_of(row) for row in rows]
-        has_cancels = any(op.startswith("cancel") for op in ops)
-        for label, row, op in zip(frame.index, rows, ops, strict=True):
-            if COMMANDS.get(op) in OF_TRADERS and row.keys().isdisjoint(accounts):
+    ops = [_op_of(row) for row in rows]
+    has_cancels = any(op.startswith("cancel") for op in ops)
+    columns = {str(name): str(_field_of(name)).casefold().replace(" ", "_") for name in frame.columns}
+    needed = {op: [one for one in columns if refuses_empty(op, columns[one], is_leg=are_legs)] for op in {*ops}}
+    for label, row, op in zip(frame.index, rows, ops, strict=True):
+        for name in needed[op]:
+            if name not in row and (field := columns[name]) not in map(columns.get, row):
                 if not has_cancels:
-                    detail = f"account: row {label} of the data frame has none; fill it in, or drop the row"
-                    raise InvalidCommandError(detail, "account")
-                row[accounts[0]] = ""  # The node refuses only this row, so that the cancels go through.
+                    detail = f"{field}: row {label} of the data frame has none; fill it in, or drop the row"
+                    raise InvalidCommandError(detail, field)
+                row[name] = ""  # The node refuses only this row, so that the cancels go through.
     return rows
 
 

@@ -1,7 +1,7 @@
 """Reads a table of deposits, withdrawals and transfers. It guesses no column, `op`, payer or reference."""
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from decimal import Decimal
 from itertools import takewhile
 from typing import Final
@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders.columns import SKIP, Named, given_names, places_named, plain_name, sampled
+from raftbook.extras.files.orders.columns import SKIP, Named, examples, given_names, places_named, plain_name, sampled
 from raftbook.extras.files.orders.lines import Line
-from raftbook.extras.files.orders.rows import LOST_NAME, PROSE, TOTALS, Row, Sheet, cell_name, fault_of_cell, skipped
+from raftbook.extras.files.orders.rows import ERROR_TEXT, LOST_NAME, PROSE, TOTALS, Row, Sheet, refuse_units, skipped
 from raftbook.extras.files.orders.split_numbers import SplitNumbers
 from raftbook.formats.json.typed.spellings import field_named, value_of
 from raftbook.formats.json.typed.typed_numbers import doubt_about, is_number, shown_mark
@@ -36,8 +36,11 @@ def has_payments(sheet: Sheet) -> bool:
     """Whether the column names are those of payments, and not of orders."""
     names = header.cells if (header := payment_names(sheet)) else []
     fields = {*map(payment_field, names)} - {None}
-    is_of_orders = any(field_named(name) in ("side", "price") for name in names)
-    return len(fields) > 1 and not is_of_orders and not fields.isdisjoint(ONLY_OF_PAYMENTS)
+    return len(fields) > 1 and not _has_orders(header) and not fields.isdisjoint(ONLY_OF_PAYMENTS)
+
+
+def _has_orders(header: Row | None) -> bool:
+    return header is not None and any(field_named(name) in ("side", "price") for name in header.cells)
 
 
 def payment_names(sheet: Sheet, named: Named = ()) -> Row | None:
@@ -51,15 +54,15 @@ def payment_names(sheet: Sheet, named: Named = ()) -> Row | None:
 
 
 class PaymentTable:
-    """Turns the rows below the column names into payments. `op` is that of all rows, if the user gave one.
+    """Turns the rows below the column names into payments. `of_all` has the fields that options give to all rows.
 
     Raises InvalidCommandError if the table as a whole cannot be read. Skipped rows and columns go to `notes`.
     """
 
-    def __init__(self, sheet: Sheet, notes: list[str], named: Named, op: str | None) -> None:
-        if (header := payment_names(sheet, named)) is None:
+    def __init__(self, sheet: Sheet, notes: list[str], named: Named, of_all: Mapping[str, str]) -> None:
+        if (header := payment_names(sheet, named) or sheet.names()) is None:
             raise InvalidCommandError(f"there is no row with the column names; add one, such as {','.join(FIELDS)}")
-        self._sheet, self._header, self._op = sheet, header, op
+        self._sheet, self._header, self._of_all = sheet, header, of_all
         if any(sign <= {*map(plain_name, header.cells)} for sign in _OF_EXPORTS):
             raise InvalidCommandError(
                 "this file is an export of raftbook, so its money has moved already; to pay again, copy only the "
@@ -71,6 +74,8 @@ class PaymentTable:
         own = {at: field for at, name in enumerate(header.cells) if (field := payment_field(name)) and at not in given}
         own = {at: field for at, field in own.items() if field not in dict(named)}
         self._places = {field: at for at, field in (own | given).items() if field != SKIP}
+        self._columns = {at: field for field, at in self._places.items()}
+        self._first = next((at for at, name in enumerate(header.cells) if name or at in given), 0)
         rows = [row for row in sheet.rows() if row.number > header.number]
         notes += skipped([row.number for row in rows if self._is_total(row)], "a total")
         self._rows = [row for row in rows if not self._is_total(row)]
@@ -93,28 +98,34 @@ class PaymentTable:
         if not self._rows:
             raise InvalidCommandError("the file has column names, but no payments")
         columns = sampled(names, self._rows[0].cells)
-        if missing := [field for field in ("account", "asset", "amount", "reference") if field not in self._places]:
+        has = {*self._places, *self._of_all}
+        if missing := [field for field in ("account", "asset", "amount", "reference") if field not in has]:
+            if _has_orders(self._header):
+                raise InvalidCommandError("this is a table of orders; --op, --account and --asset are for payments")
             how = " ".join(f"--column {field}=NAME" for field in missing)
+            if for_all := " ".join(f"--{one} {one.upper()}" for one in missing if one in ("account", "asset")):
+                how += f", or give {for_all} for all rows"
             raise InvalidCommandError(
                 f"no column holds the {' or the '.join(missing)}; add it, or name it with {how}; {columns}"
             )
-        if self._op is None and "op" not in self._places:
+        if "op" not in has:
             raise InvalidCommandError(
                 f"no column says what the rows do; add a column op with {_EXPECTED_OP}, or use `raftbook submit --op`"
             )
         if others := [at for at in range(len(names)) if at not in known and any(row.cell(at) for row in self._rows)]:
-            called = " or ".join(repr(names[at] or at + 1) for at in others)
+            called = " or ".join(
+                f"{names[at] or at + 1!r} (with {examples(row.cell(at) for row in self._rows)})" for at in others
+            )
             raise InvalidCommandError(
                 f"a payment has no place for {called}; give --column FIELD=NAME with one of {', '.join(FIELDS)}, or "
                 f"--column {SKIP}=NAME if it changes no payment; {columns}"
             )
 
-    def lines(self, check: Callable[[str, str], None]) -> Iterator[Line]:
+    def lines(self, check: Callable[[str, str], str | None]) -> Iterator[Line]:
         first_lines: dict[tuple[str, str], int] = {}
         for row in self._rows:
             try:
-                fields = self._fields(row)
-                check(fields["asset"], fields["amount"])
+                fields = self._fields(row, check)
             except InvalidCommandError as error:
                 yield Line(row.number, None, str(error))
                 continue
@@ -125,36 +136,41 @@ class PaymentTable:
                 fault = f"line {first} has the reference {reference} for {account} too, and only one would be paid"
                 yield Line(row.number, None, f"{fault}; give each payment its own reference")
 
-    def _fields(self, row: Row) -> dict[str, str]:
-        if any(row.cells[len(self._header.cells) :]):
-            raise InvalidCommandError(
-                f"the row has too many cells; put a value in quotes if it has a {self._sheet.delimiter!r}"
-            )
-        if self._sheet.delimiter == " " and len(row.cells) < len(self._header.cells):
-            raise InvalidCommandError("the row lacks a cell, and blanks do not show which; use commas between cells")
+    def _fields(self, row: Row, check: Callable[[str, str], str | None]) -> dict[str, str]:
+        marks = [cell for cell in row.cells[: self._first + 1] if cell.startswith("#")]
+        if marks and not self._sheet.is_json and not ERROR_TEXT.fullmatch(marks[0]):
+            how = ", or its #"
+            if self._places["reference"] == self._first:  # Without its #, a paid reference would pay again.
+                how = ". If the # belongs to the reference, move that column after another one"
+            raise InvalidCommandError(f"the row begins with #, so it may be a comment; delete the row{how}")
+        if row is self._rows[0]:
+            refuse_units(row, [self._places["amount"]])
+        self._sheet.check(row, self._header.cells, self._columns, FIELDS)
         if row.text and (split := self._splits.of(row)):
             raise InvalidCommandError(f"{split.text} can be one number or two cells; put each amount in quotes")
-        fields = {}
+        fields = {**self._of_all}
         for field, at in self._places.items():
             text = row.cell(at)
-            if fault := fault_of_cell(row, at, is_exact=True) or self._rounding(row, at):
-                raise InvalidCommandError(
-                    f"cell {cell_name(at, row.number)} (column {self._header.cells[at]!r}) {fault}"
-                )
-            if LOST_NAME.fullmatch(text) or not (text or field in ("op", "to_account")):
+            if fault := self._rounding(row, at):
+                raise InvalidCommandError(f"column {self._header.cells[at]!r} {fault}")
+            if LOST_NAME.fullmatch(text) or not (text or field in ("op", "to_account", *self._of_all)):
                 raise InvalidCommandError(
                     f"{field}: {f'{text!r} means a missing value' if text else 'missing'}; fill it in"
                 )
             if text:
                 fields[field] = self._amount(text) if field == "amount" else text
-        op = fields.pop("op", self._op or "").casefold()
-        if op not in OPS or self._op not in (None, op):
-            expected = _EXPECTED_OP if self._op is None else f"{self._op}, as --op says"
-            raise InvalidCommandError(f"op: {repr(op[:40]) if op else 'missing'}; expected {expected}")
+        op = fields["op"] = fields.get("op", "").casefold()
+        if op not in OPS:
+            raise InvalidCommandError(f"op: {repr(op[:40]) if op else 'missing'}; expected {_EXPECTED_OP}")
+        fields["asset"] = check(fields["asset"], fields["amount"]) or fields["asset"]
+        for field, given in self._of_all.items():
+            if fields[field] != given and (field != "asset" or fields[field] != check(given, "0")):
+                how = "; if that column has the payees, add --column to_account=NAME" * (field == "account")
+                raise InvalidCommandError(f"{field}: {fields[field][:40]!r}; expected {given}, as --{field} says{how}")
         if op != "transfer" and "to_account" in fields:
-            how = "give --op transfer" if self._op else "write transfer as its op"
+            how = "give --op transfer" if "op" in self._of_all else "write transfer as its op"
             raise InvalidCommandError(f"to_account: op {op} has none; to pay from account to to_account, {how}")
-        return {"op": op, **fields}
+        return fields
 
     def _rounding(self, row: Row, at: int) -> str | None:
         """Says why a spreadsheet may have changed the digits of this cell, or returns None."""

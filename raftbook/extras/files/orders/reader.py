@@ -64,7 +64,9 @@ class OrderFileReader:
         columns: Sequence[str] = (),
         allows_doubtful: bool = False,
         op: str | None = None,
-        check_payment: Callable[[str, str], None] = lambda _asset, _amount: None,
+        account: str | None = None,
+        asset: str | None = None,
+        check_payment: Callable[[str, str], str | None] = lambda _asset, _amount: None,
     ) -> None:
         """`defaults`: values for fields that the file lacks, such as the symbol of recorded order flow.
 
@@ -76,8 +78,10 @@ class OrderFileReader:
         `sheet`: the name of the sheet to read in a workbook. `today`: if given, old dates in a table are doubtful.
         `columns`: texts such as quantity=Lots, which name the columns of a table, or the keys of flat JSON objects.
         `allows_doubtful`: a doubtful row of a table gets a warning, and is not an error.
-        `op`: the table has payments, all of this kind: deposit, withdraw or transfer.
-        `check_payment`: gets the asset and the amount of each row of payments, and may raise InvalidCommandError.
+        `op`: the table has payments, all of this kind: deposit, withdraw or transfer. `account` and `asset` are
+        likewise those of all payments.
+        `check_payment`: gets the asset and the amount of each row of payments. It may raise InvalidCommandError, or
+        return the asset as the exchange spells it.
         """
         self.notes: list[str] = []
         """Messages for the user about skipped or doubtful input. Complete after `finish`."""
@@ -89,10 +93,12 @@ class OrderFileReader:
         self._sheet = sheet
         self._today = today
         self._allows_doubtful = allows_doubtful
-        self._op, self._columns, self._check_payment = op, columns, check_payment
+        self._columns, self._check_payment = columns, check_payment
+        options = {"op": op, "account": account, "asset": asset}
+        self._of_all = {field: value for field, value in options.items() if value is not None}
         fields = "those of an order, such as symbol, side, quantity and price, or those of a payment"
         self._named = named_columns(columns, lambda name: field_for_option(name) or payment_field(name), fields)
-        self._has_payments = op is not None or not ONLY_OF_PAYMENTS.isdisjoint(dict(self._named))
+        self._has_payments = bool(self._of_all) or not ONLY_OF_PAYMENTS.isdisjoint(dict(self._named))
         self._is_table = self._has_payments or bool(self._named)
         """Whether the options are those of a table. JSON objects are then read as its rows."""
         self._unpacker = Unpacker()
@@ -102,6 +108,11 @@ class OrderFileReader:
         self._whole: bytearray | None = None
         """The bytes so far, if the format can only be parsed as a whole. Otherwise None."""
         self._format: JsonLines | None = None
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether the input has turned out to be a table or another format that is read only once it is complete."""
+        return self._whole is not None
 
     def feed(self, chunk: bytes) -> list[Line]:
         return list(chain.from_iterable(self.batches(chunk)))
@@ -152,7 +163,8 @@ class OrderFileReader:
         elif self._sheet is not None:
             raise InvalidCommandError("this is not a workbook, so it has no sheets; leave out --sheet")
         elif self._is_table and (self._format is not None or _ARRAY_OF_ARRAYS.match(self._begun)):
-            raise InvalidCommandError("this is neither a table nor a list of JSON objects; leave out --column and --op")
+            options = " and ".join(f"--{name}" for name in ["column"] * bool(self._columns) + [*self._of_all])
+            raise InvalidCommandError(f"this is neither a table nor a list of JSON objects; leave out {options}")
         text, self._begun = self._begun, b""
         return self._take(text)
 
@@ -250,8 +262,7 @@ class OrderFileReader:
             return self._table(sheet, notes).lines()
         self.is_table_of_payments = True
         named = named_columns(self._columns, payment_field, ", ".join(FIELDS))
-        lines = PaymentTable(sheet, notes, named, self._op).lines(self._check_payment)
-        return _all_or_none(lines) if self._is_live else lines
+        return PaymentTable(sheet, notes, named, self._of_all).lines(self._check_payment)
 
     def _table(self, sheet: Sheet, notes: list[str], *, is_trial: bool = False) -> Table:
         table = partial(Table, sheet, defaults=self._defaults, today=self._today, is_replay=self._is_replay)
@@ -268,14 +279,6 @@ class OrderFileReader:
         except InvalidCommandError as error:
             cause = lookalike_in_names([row.cells for row in sheet.top()], fit)
             raise InvalidCommandError(f"{error}{cause}") from error
-
-
-def _all_or_none(lines: Iterable[Line]) -> Iterator[Line]:
-    """Raises for the first unreadable line, before it yields any. From a pipe, the other lines would be sent."""
-    checked = list(lines)
-    if faulty := next((line for line in checked if line.text is None), None):
-        raise InvalidCommandError(_fault_of(faulty))
-    yield from checked
 
 
 def _fault_of(line: Line) -> str:

@@ -3,7 +3,7 @@
 import csv
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from io import BytesIO
 from itertools import islice
 from types import MappingProxyType
@@ -14,7 +14,7 @@ import msgspec
 
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders.columns import Named
+from raftbook.extras.files.orders.columns import Named, examples
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, TOO_LONG, Line
 from raftbook.extras.files.orders.order_columns import fit, usual_names
 from raftbook.extras.files.texts import encoding_of
@@ -29,6 +29,7 @@ PROSE: Final = frozenset({"name", "description", "comment", "comments", "note", 
 TOTALS: Final = ("total", "sum", "subtotal", "grand total")
 LOST_NAME: Final = re.compile(r"nan|null|none|n/a|[0-9][.,][0-9]+e\+[0-9]+", re.IGNORECASE)
 """Matches what programs write for a missing value (`NaN`) or a rounded long number (`1.2E+15`)."""
+_SIZES: Final = ("amount", "quantity", "spend", "proceeds")
 
 
 class Row(NamedTuple):
@@ -76,6 +77,24 @@ class Sheet(NamedTuple):
         best = max(self.top(), key=lambda row: (fit(row.cells, named), not row.has_hash), default=None)
         return best if best is not None and fit(best.cells, named) else None
 
+    def check(self, row: Row, names: Sequence[str], fields: Mapping[int, str], exact: Iterable[str]) -> None:
+        """Raises InvalidCommandError if a row of orders or of payments may not mean what it shows.
+
+        `fields` has the field of each column that is read. The cells of the `exact` fields must show what they hold.
+        """
+        if any(row.cells[len(names) :]):
+            raise InvalidCommandError(
+                f"the row has more cells than the {len(names)} column names; put a value in quotes if it "
+                f"contains {self.delimiter!r}"
+            )
+        if self.delimiter == " " and len(row.cells) < len(names):
+            raise InvalidCommandError("the row lacks a cell, and blanks do not show which; use commas between cells")
+        for place, field in fields.items():
+            if fault := _fault(row, place, field, exact):
+                raise InvalidCommandError(
+                    f"cell {cell_name(place, row.number)} (column {names[place]!r}) {fault}", field
+                )
+
 
 def below_titles(rows: Sequence[Row]) -> Row:
     """Returns the first row that is not a title. Titles are narrow rows with no number after their first cell."""
@@ -113,12 +132,25 @@ def error_fault(text: str) -> str:
     return f"holds the error {text}; correct it"
 
 
-def fault_of_cell(row: Row, place: int, *, is_exact: bool) -> str | None:
-    """Says why a cell cannot be read, or returns None. With `is_exact`, it must also show what it holds."""
+def _fault(row: Row, place: int, field: str, exact: Iterable[str]) -> str | None:
     written = row.cells[place] if place < len(row.cells) else ""
-    if is_exact and place in row.shown:
+    if place in row.unclear_percents and field.endswith("percent"):
+        return f"holds {written} and shows a %, but is not formatted as a percentage; type it again, such as 5 for 5%"
+    if place in row.shown and field in exact:
         return f"shows {row.shown[place]}, but holds the number {written}; format it as text, and type it again"
+    if place in row.merged and written and field in _SIZES:
+        return f"is merged with the cell above, so {written} may be for each row or for all; give each row its {field}"
     return error_fault(written) if ERROR_TEXT.fullmatch(written) else row.faults.get(place)
+
+
+def refuse_units(row: Row, numbers: Iterable[int]) -> None:
+    """Refuses a row that has words in place of all its numbers."""
+    words = [*filter(None, map(row.cell, numbers))]
+    if words and not any(re.search("[0-9#]", word) or LOST_NAME.fullmatch(word) for word in words):
+        raise InvalidCommandError(
+            f"the row has {examples(words)} in place of a number; if it is a row of units, delete it. "
+            "A unit may stand in the column's name, as in Price (USD)"
+        )
 
 
 def skipped(numbers: Sequence[int], why: str) -> list[str]:

@@ -12,7 +12,7 @@ from typing import Final
 
 from raftbook.basics.line_numbers import lines_named
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders.columns import SKIP, Named, examples, options, places_named, plain_name, read_as
+from raftbook.extras.files.orders.columns import SKIP, Named, options, places_named, plain_name, read_as
 from raftbook.extras.files.orders.lines import Line, command_line
 from raftbook.extras.files.orders.market_data import (
     TRADES_OR_ORDERS,
@@ -44,13 +44,13 @@ from raftbook.extras.files.orders.rows import (
     Row,
     Sheet,
     below_titles,
-    cell_name,
-    fault_of_cell,
     no_names,
+    refuse_units,
     skipped,
 )
 from raftbook.extras.files.orders.split_numbers import SplitNumbers
 from raftbook.formats.json.fields import DEFAULT_ACCOUNT
+from raftbook.formats.json.forms import refuses_empty
 from raftbook.formats.json.numbers import MAX_NUMBER_CHARACTERS
 from raftbook.formats.json.typed.iso_times import parse_time
 from raftbook.formats.json.typed.spellings import FLAGS, INTEGERS, NUMBERS, column_named, is_money_as_quantity, value_of
@@ -131,8 +131,8 @@ class Table:
     def lines(self) -> Iterator[Line]:
         for count, row in enumerate(self._orders()):
             try:
-                if not count:
-                    self._refuse_units(row)
+                if not (count or self._op(row) in CHANGES or any(side_in("", row.cell(at)) for at in self._sides)):
+                    refuse_units(row, [at for at, field in self._columns.items() if field in NUMBERS])
                 yield self._line(row)
             except InvalidCommandError as error:
                 # Remember the bad row's order id, or a later cancel of that id would hit an unrelated order.
@@ -144,16 +144,6 @@ class Table:
     def option(self) -> str:
         """Returns `--column` options for the side and operation columns. With them, JSON is read as a table."""
         return options(self._names, {at: self._columns[at] for at in self._sides})
-
-    def _refuse_units(self, row: Row) -> None:
-        """Refuses a row that has no side, and words in place of all its numbers."""
-        words = [cell for at, field in self._columns.items() if field in NUMBERS and (cell := row.cell(at))]
-        has_side = any(side_in("", row.cell(at)) for at in self._sides)
-        if words and not (has_side or self._op(row) in CHANGES or any(map(is_number, words))):
-            raise InvalidCommandError(
-                f"the row has {examples(words)} in place of a number, and no side; if it is a row of units, delete it. "
-                "A unit may stand in the column's name, as in Price (USD)"
-            )
 
     def _line(self, row: Row) -> Line:
         fields, order_line = self._fields(row), 0
@@ -177,6 +167,11 @@ class Table:
             fields["timestamp"] = nanoseconds(row.cell(self._clock))
         line = command_line(row.number, fields, self._defaults)
         if "account" not in fields and "account" in self._columns.values():
+            # A new order has passed as doubtful. A cancel must not hold up the other cancels.
+            if refuses_empty(op := str(fields["op"]), "account") and not (
+                order_line or op.startswith(("new", "cancel"))
+            ):
+                raise InvalidCommandError("account: missing; fill it in", "account")
             line = line._replace(has_empty_account=True)
         return line._replace(order_line=order_line) if order_line else line
 
@@ -488,13 +483,7 @@ class Table:
                 self._notes.append(f"column {self._names[place]!r} skipped: it holds labels, not ids of orders")
 
     def _fields(self, row: Row) -> dict[str, object]:
-        if any(row.cells[len(self._names) :]):
-            raise InvalidCommandError(
-                f"the row has more cells than the {len(self._names)} column names; put a value in quotes if it "
-                f"contains {self._sheet.delimiter!r}"
-            )
-        if self._sheet.delimiter == " " and len(row.cells) < len(self._names):
-            raise InvalidCommandError("the row lacks a cell, and blanks do not show which; use commas between cells")
+        self._sheet.check(row, self._names, self._columns, ("account", "symbol"))
         if self._statuses and (status := self._ended_status(row)):
             raise InvalidCommandError(f"the status is {status!r}, so this order has ended; remove the row")
         if row.text and (split := self._splits.of(row)):
@@ -505,9 +494,6 @@ class Table:
         fields: dict[str, object] = {"op": "new"}
         has_units = False
         for place, field in self._columns.items():
-            if fault := _fault(row, place, field):
-                where = f"cell {cell_name(place, row.number)} (column {self._names[place]!r})"
-                raise InvalidCommandError(f"{where} {fault}", field)
             if text := self._side(row, place) if field == "side" else row.cell(place):
                 fields[field] = self._number(row, place) if field in NUMBERS else _typed(field, value_of(field, text))
                 if (units := self._units_of(row, place)) and is_number(text):
@@ -592,13 +578,6 @@ def _refusal_of_records(evidence: str, names: list[str], *, can_replay: bool = F
         + "; to replay its rows as orders, use `raftbook match`" * can_replay
         + advice_on_prices(names)
     )
-
-
-def _fault(row: Row, place: int, field: str) -> str | None:
-    if place in row.unclear_percents and field.endswith("percent"):
-        written = row.cells[place]
-        return f"holds {written} and shows a %, but is not formatted as a percentage; type it again, such as 5 for 5%"
-    return fault_of_cell(row, place, is_exact=field in ("account", "symbol"))
 
 
 def _typed(field: str, text: str) -> object:

@@ -1,10 +1,12 @@
 """Tables of deposits, withdrawals and transfers."""
 
 import json
+import os
 
 import pytest
 from typer.testing import CliRunner
 
+import raftbook
 from cli.main import app
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.order_files import OrderFileReader
@@ -39,6 +41,8 @@ def read(data, **options):
             {"op": "deposit", "columns": ["account=Kunde", "asset=Währung", "amount=Betrag", "reference=4"]},
         ),
         ('[{"account": "ann", "asset": "EUR", "amount": 1250.50, "reference": "opening"}]', {"op": "deposit"}),
+        ("amount,reference\n1250.50,opening\n", {"op": "deposit", "account": "ann", "asset": "EUR"}),
+        (NAMES + "deposit,ann,,1250.50,opening\n", {"account": "ann", "asset": "EUR"}),
     ],
 )
 def test_every_kind_of_table_gives_the_same_payment(data, options):
@@ -73,6 +77,13 @@ def test_a_table_may_mix_the_kinds_of_payments():
         (NAMES + "deposit,ann,EUR,1.2E+07,r\n", {}, "may have rounded"),
         (NAMES + "deposit,ann,EUR,1.500,r\n", {}, "can mean 1500 or 1.5"),
         ("op,account,asset,reference,amount,note\ndeposit,ann,EUR,r,1,500\n", {}, "one number or two cells"),
+        (NAMES + "deposit,ann,EUR,5,r\n", {"account": "firm"}, "'ann'; expected firm, as --account says"),
+        (NAMES + "deposit,ann,EUR,5,r\n", {"account": "Ann"}, "expected Ann"),
+        (NAMES + "deposit,ann,EUR,5,r\n", {"asset": "USD"}, "expected USD, as --asset says"),
+        ("to_account,amount,reference\nann,5,r\n", {"op": "transfer"}, "give --account ACCOUNT --asset ASSET"),
+        ("symbol,side,qty,price\nACME,buy,5,100\n", {"account": "ann"}, "this is a table of orders"),
+        (NAMES[:-1] + ",status\ndeposit,a,EUR,5,r,ok\ndeposit,b,EUR,5,r,failed\n", {}, "(with 'ok' or 'failed')"),
+        (NAMES + ",,,EUR,\ndeposit,ann,EUR,5,r\n", {}, "if it is a row of units, delete it"),
     ],
 )
 def test_nothing_is_guessed(data, options, words):
@@ -91,8 +102,72 @@ def test_a_numeric_cell_may_have_15_digits(reference, is_refused):
     assert "may have rounded" in found if is_refused else found["reference"] == str(reference)
 
 
-def test_a_faulty_table_from_a_pipe_is_refused_as_a_whole():
-    assert "line 3" in read(NAMES + "deposit,ann,EUR,5,r\ndeposit,ann,EUR,6,r\n", is_live=True)
+@pytest.mark.parametrize(
+    ("data", "advice"),
+    [
+        ("reference,account,asset,amount\n#jan-1,ann,EUR,5\n", "move that column"),
+        ("reference account asset amount\n# jan-1 ann EUR 5\n", "move that column"),
+        ("name,account,asset,amount,reference\n# has left,ann,EUR,5,r\n", "delete the row, or its #"),
+        (workbook({"Pay": [["", "reference", "account", "asset", "amount"], ["", "#7", "ann", "EUR", 5]]}), "move"),
+    ],
+    ids=["reference", "blanks", "name", "second column"],
+)
+def test_a_row_that_was_commented_out_is_refused(data, advice):
+    (fault,) = read(data, op="deposit", allows_doubtful=True)
+    assert ("begins with #" in fault, advice in fault) == (True, True)
+
+
+def test_a_reference_in_another_column_may_begin_with_a_hash():
+    assert read(NAMES + "deposit,ann,EUR,5,#7\n")[0]["reference"] == "#7"
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        [["account", "asset", "amount", "reference", "op"], *(["ann", "EUR", 300, name, "deposit"] for name in "ab")],
+        [["account", "symbol", "quantity", "price", "side"], *(["ann", "ACME", 300, at, "buy"] for at in (1, 2))],
+    ],
+)
+def test_a_merged_size_is_refused_but_a_merged_name_counts_for_each_row(rows):
+    assert "cell C3" in (fault := read(workbook({"One": rows}, "C2:C3"))[1])
+    assert "is merged" in fault
+    for names in ("A2:A3", "B2:B3"):
+        assert read(workbook({"One": rows}, names)) == read(workbook({"One": rows}))
+
+
+@pytest.mark.parametrize("row", ["set_fees,ACME,,,", "replace,ACME,,7,5"])
+def test_an_empty_account_in_a_table_of_commands_gets_no_default(row):
+    assert read(f"op,symbol,account,order_id,qty\n{row}\n", allows_doubtful=True) == ["account: missing; fill it in"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        NAMES + "deposit,ann,EUR,500,r\ndeposit,ann,EUR,-500,reversed\n",
+        NAMES + "deposit,ann,EUR,5,r\ndeposit,ann,EUR,6,r\n",
+        "symbol,side,qty,price\nACME,buy,5,100\nACME,hold,5,100\n",
+        f"[\n{json.dumps(OPENING)},\n{json.dumps(OPENING | {'amount': '-1'})}]",
+    ],
+)
+def test_a_faulty_table_from_a_pipe_sends_nothing(text):
+    with served_node({"op": "add_asset", "asset": "EUR", "decimals": 2}) as url, raftbook.connect(url) as venue:
+        reading, writing = os.pipe()
+        with open(reading), open(writing, "w") as pipe:  # noqa: PTH123 (descriptors)
+            pipe.write(text)
+            pipe.close()
+            finished = CliRunner().invoke(app, ["submit", "--file", f"/dev/fd/{reading}", "--url", url])
+        assert (finished.exit_code, finished.stdout, venue.balances()) == (2, "", [])
+        assert "line 3" in finished.stderr
+
+
+def test_a_payout_file_names_only_payees_and_may_spell_the_asset_in_lower_case(tmp_path):
+    (file := tmp_path / "payouts.csv").write_text("Payee,asset,Amount,Reference\nann,usd,5,a\nAnn2,USD,7,A\nbob,,1,b\n")
+    funds = {"op": "deposit", "account": "firm", "asset": "USD", "amount": "13", "reference": "in"}
+    options = ["--op", "transfer", "--account", "firm", "--asset", "Usd", "--column", "to_account=Payee"]
+    with served_node({"op": "add_asset", "asset": "USD", "decimals": 0}, funds) as url, raftbook.connect(url) as venue:
+        assert CliRunner().invoke(app, ["submit", "--file", str(file), *options, "--url", url]).exit_code == 0
+        paid = {one["account"]: one["balance"] for one in venue.balances() if one["account"] != "firm"}
+        assert paid == {"ann": "5", "Ann2": "7", "bob": "1"}
 
 
 def test_a_file_is_paid_once_and_its_export_is_refused(tmp_path):
