@@ -15,10 +15,11 @@ from raftbook.cluster.member.signing_key import copy_key
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.node_folder import refuse_backup
+from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.cluster.replication.network.inquiry import Greeting
-from raftbook.cluster.replication.network.messages import LogNotice
+from raftbook.cluster.replication.network.messages import ClusterNotice, LogNotice
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.errors import (
     ConfigError,
@@ -126,7 +127,7 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
     try:
         disk.lock()
         storage = StorageFolder(disk, config.cluster.name, node_id, time.time_ns())
-        if not storage.is_voter:
+        if not storage.is_trusted:
             raise DataFolderError(
                 f"{node_id} was still catching up when it stopped, so much of the book may be missing in {folder}; "
                 "recover another node, or restore a backup"
@@ -157,20 +158,24 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
                 f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first. To "
                 "practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
             )
-    journal = storage.journal
-    for (peer, (host, port)), (_, notice) in greetings.items():
-        if isinstance(notice, LogNotice):
-            # Raft's own order of logs. A deposed leader can have the longer log, and yet lack accepted commands.
-            is_newer = (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index)
-            end = f"ends with entry {notice.last_index:,} of term {notice.last_term}"
-        else:
-            is_newer, end = notice.commit_index > journal.last_index, f"has {notice.commit_index:,} committed entries"
-        if is_newer:
+    for (peer, (host, port)), greeting in greetings.items():
+        if reason := why_behind(node_id, storage.journal, greeting.notice):
             raise MajorityNeededError(
-                f"{peer} at {host}:{port} has a newer log, so nothing was changed. It {end}, but the log of {node_id} "
-                f"ends with entry {journal.last_index:,} of term {journal.last_term}. Stop {peer}, and run `raftbook "
-                "node recover` there"
+                f"{peer} at {host}:{port} has a newer log, so nothing was changed. {reason}. Stop {peer}, and run "
+                "`raftbook node recover` there"
             )
+
+
+def why_behind(node_id: str, journal: Journal, notice: ClusterNotice) -> str | None:
+    """Returns how the logs end if the sender of `notice` has a newer log than `journal`, or else None."""
+    if isinstance(notice, LogNotice):
+        # This is Raft's order of logs. A deposed leader can have the longer log, and yet lack accepted commands.
+        is_newer = (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index)
+        theirs = f"It ends with entry {notice.last_index:,} of term {notice.last_term}"
+    else:
+        is_newer, theirs = notice.commit_index > journal.last_index, f"It has {notice.commit_index:,} committed entries"
+    own = f"the log of {node_id} ends with entry {journal.last_index:,} of term {journal.last_term}"
+    return f"{theirs}, but {own}" if is_newer else None
 
 
 def _why_not_lost(node_id: str, greetings: Mapping[tuple[str, Address], Greeting]) -> str:

@@ -82,7 +82,7 @@ def restore_same_cluster(backup: Backup, config: Config, node_id: str, data_dir:
     cluster_id = hashlib.blake2b(backup.manifest.backup_id.encode(), digest_size=16).hexdigest()
     _check_node(backup, config, node_id, cluster_id)
     _check_folder(backup, folder)
-    voters = backup.state.voters or tuple(sorted(founders_of(config, backup.state.exchange.nodes)))
+    voters = backup.state.voters or founders_of(config, backup.state.exchange.nodes)
     restored = Restored(cluster_id, voters)
     restored = restored._replace(is_learner=_has_gone_on(backup, config, node_id, restored))
     _write(backup, folder, node_id, restored, entry=None)
@@ -207,7 +207,7 @@ def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, en
         if entry is not None:
             storage.journal.add(REGULAR_COMMAND + entry, storage.journal.last_index + 1, storage.journal.last_term)
         assert storage.journal.last_index == backup.state.index
-        storage.wal.record_voter(not restored.is_learner)
+        storage.wal.record_trust(not restored.is_learner)
         storage.begin_anew(restored.cluster_id, restored.voters)
         KeptNodes(backup.state.index, backup.state.exchange.nodes).write(disk)
         disk.remove(RESTORING_NAME)

@@ -87,9 +87,9 @@ class FreeSpace:
             self.missing_bytes = refill_bytes + max(0, limit_bytes + margin // _HYSTERESIS - figures.free_bytes)
         return self.has_space != had_space
 
-    def told(self, peer: str, *, storage_full: bool, is_voter: bool) -> None:
+    def told(self, peer: str, *, storage_full: bool, is_trusted: bool) -> None:
         """Record whether a peer is full or recovering. A peer that has not reported yet is assumed to have space."""
-        for peers, belongs in ((self._full_peers, storage_full), (self._recovering, not is_voter)):
+        for peers, belongs in ((self._full_peers, storage_full), (self._recovering, not is_trusted)):
             if belongs:
                 peers.add(peer)
             else:
@@ -106,16 +106,16 @@ class FreeSpace:
         """
         if not self.has_space:
             return False
-        return not self._full_peers or not self._majority_lacks_space(connected, voters, is_voter=True)
+        return not self._full_peers or not self._majority_lacks_space(connected, voters, has_vote=True)
 
-    def check(self, connected: Sequence[str], voters: Voters, *, is_voter: bool) -> None:
+    def check(self, connected: Sequence[str], voters: Voters, *, has_vote: bool) -> None:
         """Raises StorageFullError if this disk is full, or full disks leave no majority.
 
-        `is_voter` says whether this member votes.
+        `has_vote` says whether this member votes.
         """
         if self.has_space and not self._full_peers:
             return
-        has_alternative = not self._majority_lacks_space(connected, voters, is_voter=is_voter)
+        has_alternative = not self._majority_lacks_space(connected, voters, has_vote=has_vote)
         if not self.has_space:
             advice = ", or submit to another node" if has_alternative else ""
             raise StorageFullError(f"{self._shortage()}, so it takes no new commands; free some space there{advice}")
@@ -125,11 +125,11 @@ class FreeSpace:
                 f"too little disk space is left on {full}, so no majority can take new commands; free some space there"
             )
 
-    def _majority_lacks_space(self, connected: Sequence[str], voters: Voters, *, is_voter: bool) -> bool:
+    def _majority_lacks_space(self, connected: Sequence[str], voters: Voters, *, has_vote: bool) -> bool:
         """Whether a majority of the voters is connected, but those with space are not a majority."""
         counted = [peer for peer in connected if peer in voters and peer not in self._recovering]
         flags = [peer not in self._full_peers for peer in counted]
-        if is_voter:
+        if has_vote:
             flags.append(self.has_space)
         return len(flags) > len(voters) // 2 >= sum(flags)
 

@@ -13,7 +13,7 @@ counts each voter once, and adds three rules:
 
 Recovery ends when the member holds every entry that its lost disk may have helped to commit. The proof is an entry that
 its leader proposed after the member came back, and committed without it. A majority still followed that leader then, so
-no later leader can have committed anything with the help of the lost disk.
+no later leader can have committed anything with the help of the lost disk (`KnownLeader.has_renewed`).
 
 Founders with empty disks *found* (bootstrap) a cluster once a majority of them have met. First they wait longer than
 the members of an existing cluster would need to connect to them.
@@ -62,22 +62,20 @@ class Ballot:
 
 
 class Standing:
-    """Tracks whether this member's disk can be trusted, so that it may vote.
+    """Tracks whether this member's disk is trusted, so that it may vote.
 
-    The caller stores `is_voter` in the write-ahead log. It does not depend on membership: the candidate's list of
+    The caller stores `is_trusted` in the write-ahead log. It does not depend on membership: the candidate's list of
     voters decides whether the vote counts.
     """
 
-    def __init__(self, founders: Voters, *, is_voter: bool, is_empty: bool, founding_wait_s: float) -> None:
+    def __init__(self, founders: Voters, *, is_trusted: bool, is_empty: bool, founding_wait_s: float) -> None:
         """`is_empty` means that this member is a founder with an empty log, so the whole cluster may be new."""
         self._founders = founders
-        self.is_voter = is_voter
-        self._may_be_new = is_empty and not is_voter
+        self.is_trusted = is_trusted
+        self._may_be_new = is_empty and not is_trusted
         self._new_peers: set[str] = set()
         self._wait_s = founding_wait_s
         self._looked_at: float | None = None
-        self._leader: tuple[str, int] | None = None
-        self._bound_index = 0
 
     def greeted(self, peer: str, *, peer_is_fresh: bool) -> None:
         """Records a peer's handshake. A peer is *fresh* if it has neither log entries nor a cluster id.
@@ -101,32 +99,11 @@ class Standing:
         self._looked_at = now
         return self._may_be_new and self._wait_s <= 0 and 2 * (len(self._new_peers) + 1) > len(self._founders)
 
-    def leader_heard(self, leader: str, term: int, last_index: int) -> None:
-        """Records an append that ends at `last_index`. A leader's first append sets the index that recovery must pass.
-
-        The first append on a connection reaches the end of the leader's log. So any later entry was proposed after this
-        member came back. A new leader or a new term sets that index again.
-        """
+    def leader_heard(self) -> None:
         self._may_be_new = False
-        if self._leader != (leader, term):
-            self._leader = (leader, term)
-            self._bound_index = last_index
 
-    def leader_lost(self) -> None:
-        self._leader = None
-
-    def caught_up_with(self, durable_commit_index: int, commit_term: int | None, term: int) -> str | None:
-        """Returns the leader of `term` if this member has recovered under it, or else None.
-
-        Recovery needs an entry of `term` that is committed, is on this disk, and comes after the index that
-        `leader_heard` recorded.
-        """
-        if self._leader is None or self._leader[1] != term or commit_term != term:
-            return None
-        return self._leader[0] if durable_commit_index > self._bound_index else None
-
-    def become_voter(self) -> None:
-        self.is_voter = True
+    def trust(self) -> None:
+        self.is_trusted = True
         self._may_be_new = False
 
 
@@ -164,5 +141,5 @@ def choose_successor(followers: Mapping[str, Progress], quiet: Container[str]) -
     Peers in `quiet` have not answered lately, and come last: in an idle cluster, even a hung process has the whole log.
     Peers that need a snapshot, or have not yet said that they may vote, are left out. O(followers).
     """
-    able = [peer for peer, progress in followers.items() if progress.is_voter and not progress.needs_snapshot]
+    able = [peer for peer, progress in followers.items() if progress.is_trusted and not progress.needs_snapshot]
     return min(able, key=lambda peer: (peer in quiet, -followers[peer].match_index, peer), default=None)

@@ -9,13 +9,15 @@ from raftbook.cluster.replication.network.messages import PeerTransport
 from raftbook.cluster.replication.raft_core import RaftCore
 
 
-def listed_voters(journal: Journal, founders: Voters) -> Voters:
-    """Returns the newest list of voters in the log, committed or not, or the `founders` if the log has no list."""
-    return journal.newest_list.voters or founders
+def listed_voters(journal: Journal, founders: Callable[[], Voters]) -> Voters:
+    """Returns the newest list of voters in the log, committed or not, or the founders if the log has no list."""
+    return journal.newest_list.voters or founders()
 
 
 class Electorate:
-    def __init__(self, founders: Voters, journal: Journal, core: RaftCore, transport: PeerTransport) -> None:
+    def __init__(
+        self, founders: Callable[[], Voters], journal: Journal, core: RaftCore, transport: PeerTransport
+    ) -> None:
         self.voters = listed_voters(journal, founders)
         """The nodes among which majorities are counted."""
         self.observers: Collection[str] = ()
@@ -28,15 +30,20 @@ class Electorate:
         self._transport = transport
 
     def follow_list(self) -> None:
-        """Adopts the newest list of voters in the log. Call it after the log has changed."""
+        """Adopts the newest list of voters in the log. Call it after the log or the founders have changed."""
         voters = listed_voters(self._journal, self._founders)
         if voters != self.voters:
             self.voters = voters
             self._core.set_voters(voters)
 
     @property
+    def is_listed(self) -> bool:
+        """Whether the log lists the voters. Until it does, they are the founders."""
+        return self._journal.newest_list.voters is not None
+
+    @property
     def committed_voters(self) -> Voters:
-        return self._journal.committed_voters or self._founders
+        return self._journal.committed_voters or self._founders()
 
     def may_vote(self, node_id: str) -> bool:
         """Whether the node is in the newest list of voters, or in the committed one.
@@ -57,7 +64,7 @@ class Electorate:
         removed_at, applied_index = self.removed_at(observer), self._core.applied_index
         if removed_at is None:
             return applied_index
-        return min(applied_index, max(removed_at, self._journal.leaving_index(observer, self._founders)))
+        return min(applied_index, max(removed_at, self._journal.leaving_index(observer, self._founders())))
 
     @property
     def connected_voters(self) -> tuple[str, ...]:

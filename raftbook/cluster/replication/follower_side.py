@@ -4,24 +4,28 @@
 from collections.abc import Mapping
 
 from raftbook.cluster.replication.electorate import Electorate
-from raftbook.cluster.replication.guard import Comparison, Conflict, Mismatch, Verified, log_conflict
+from raftbook.cluster.replication.guard import Conflict, KnownLeader, Mismatch, Verified, log_conflict
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import decode_voters
 from raftbook.cluster.replication.network.binding import decode_cluster_id
 from raftbook.cluster.replication.network.messages import (
+    NOTICES_VERSION,
     AppendEntries,
     AppendReply,
     CommitNotice,
+    DiskNotice,
     PeerTransport,
     SnapshotChunk,
     SnapshotReply,
     TermNotice,
 )
-from raftbook.cluster.replication.ordered_log import StateReplica
+from raftbook.cluster.replication.ordered_log import RaftSettings, StateReplica
 from raftbook.cluster.replication.outbox import Outbox
-from raftbook.cluster.replication.raft_core import LEADER, RaftCore
+from raftbook.cluster.replication.raft_core import RaftCore
 from raftbook.cluster.replication.snapshot_transfer import Installation, SnapshotCollector
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, SnapshotStore
+from raftbook.cluster.replication.sync_watch import SyncWatch
+from raftbook.cluster.replication.syncobj import LEADER
 from raftbook.cluster.replication.voter_side import VoterSide
 from raftbook.errors import ProtocolError, SnapshotError, StorageFullError
 
@@ -39,39 +43,57 @@ class FollowerSide:
         core: RaftCore,
         journal: Journal,
         snapshots: SnapshotStore,
+        disk: SyncWatch,
         replica: StateReplica,
         electorate: Electorate,
         voter_side: VoterSide,
         transport: PeerTransport,
         outbox: Outbox,
         agreed_indexes: Mapping[str, int],
+        settings: RaftSettings,
     ) -> None:
         self._node_id = node_id
         self._core = core
         self._journal = journal
         self._snapshots = snapshots
+        self._disk = disk
+        self._settings = settings
         self._replica = replica
         self._electorate = electorate
         self._voter_side = voter_side
         self._transport = transport
         self._outbox = outbox
-        self._comparisons: dict[str, Comparison] = {}
+        self._leaders: dict[str, KnownLeader] = {}
+        """Each peer that claims to lead. Several may do so at once."""
+        self._protocol_versions: dict[str, int] = {}
         self._agreed_indexes = agreed_indexes
         """For each peer, the last index at which its state and ours had the same digest.
 
         The comparison of the two logs starts at that index.
         """
         self._collector = SnapshotCollector(snapshots)
-        self._collected: tuple[SnapshotInfo, Comparison] | None = None
+        self._collected: tuple[SnapshotInfo, KnownLeader] | None = None
         """A fully received snapshot, and the comparison with its sender's log. Kept until it is installed or fails."""
         self.installation: Installation | None = None
         """A snapshot that has come from the leader and is to be prepared (see Installation)."""
         self.lacks_space_bytes = 0
         """The size of the leader's snapshot if it did not fit on the disk, or else 0."""
 
-    def connected(self, peer: str) -> None:
-        """Forgets the comparison with this peer's log, since each connection starts a new one."""
-        self._comparisons.pop(peer, None)
+    def connected(self, peer: str, protocol_version: int) -> None:
+        """Forgets what was known of this peer as a leader, since it starts again on each connection."""
+        self._leaders.pop(peer, None)
+        self._protocol_versions[peer] = protocol_version
+
+    def recovered_from(self) -> str | None:
+        """Returns the leader of this term if this member has applied an entry that ends a recovery (elections.py).
+
+        Without a list of voters, that leader must be a founder. If it is not, this member has the wrong founders.
+        """
+        for known in self._leaders.values():
+            is_counted = self._electorate.is_listed or known.leader in self._electorate.voters
+            if known.term == self._core.term and is_counted and known.has_renewed(self._core.applied_index):
+                return known.leader
+        return None
 
     def elected(self) -> None:
         """Drops a partly received snapshot, which a leader does not need."""
@@ -84,12 +106,11 @@ class FollowerSide:
             # Decode first, so that a malformed entry raises before any part of the append is in the log.
             decode_voters(command)
             decode_cluster_id(command)
-        comparison = self._comparison_with(peer, append.term)
-        if comparison is None:
+        known = self._known_leader(peer, append.term)
+        if known is None:
             return
-        self._voter_side.saw_append(peer, append.term, append.previous_index + len(append.entries))
         previous = (append.previous_index, append.previous_term)
-        review = comparison.review_append(previous, append.commit_index, append.entries)
+        review = known.review_append(previous, append.commit_index, append.entries)
         if isinstance(review, Conflict):
             raise self._conflict(peer, review)
         if isinstance(review, Mismatch):
@@ -97,29 +118,32 @@ class FollowerSide:
         else:
             index, next_index = review.verified_index, review.verified_index + 1
         success = isinstance(review, Verified)
-        if self._is_unproven(comparison):
-            self._transport.send(peer, AppendReply(append.term, index, next_index, success=success, is_voter=False))
+        if not known.is_proven(self._electorate.voters):
+            self._transport.send(peer, AppendReply(append.term, index, next_index, success=success, is_trusted=False))
             return
         self._follow(peer, append.term)
         if isinstance(review, Verified):
             self._core.append(peer, append.term, review.previous, review.commit_index, review.entries)
-            self._journal.committed(self._core.commit_index)
             self._electorate.follow_list()
         self._answer_append(peer, index, next_index, success=success)
 
     def on_commit_notice(self, peer: str, notice: CommitNotice) -> None:
-        comparison = self._comparison_with(peer, notice.term)
-        if comparison is not None and notice.term == self._core.term and not self._is_unproven(comparison):
+        known = self._known_leader(peer, notice.term)
+        if known is not None and notice.term == self._core.term and known.is_proven(self._electorate.voters):
             self._follow(peer, notice.term)
-            self._core.commit(min(notice.commit_index, comparison.index))
+            self._journal.committed(min(notice.commit_index, known.index))
 
     def _answer_append(self, peer: str, index: int, next_index: int, *, success: bool) -> None:
         """Replies once the log is on disk. `index` is the last matching index or, on failure, the rejected one."""
-        is_voter = self._voter_side.is_trusted
-        self._outbox.send(peer, AppendReply(self._core.term, index, next_index, success=success, is_voter=is_voter))
+        term, is_trusted, settings = self._core.term, self._voter_side.is_trusted, self._settings
+        self._outbox.send(peer, AppendReply(term, index, next_index, success=success, is_trusted=is_trusted))
+        sync_s = max(self._disk.last_sync_s, self._disk.waited_s)
+        is_slow = settings.election_timeout_min_s < sync_s < settings.slowest_sync_s
+        if is_slow and is_trusted and self._protocol_versions.get(peer, 0) >= NOTICES_VERSION:
+            self._transport.send(peer, DiskNotice(term, round(1_000 * sync_s)))
 
-    def _comparison_with(self, peer: str, term: int) -> Comparison | None:
-        """Returns the comparison with the log of `peer`, which claims to lead `term`.
+    def _known_leader(self, peer: str, term: int) -> KnownLeader | None:
+        """Returns what is known of `peer`, which claims to lead `term`.
 
         If that term is outdated, it tells the peer and returns None. Raises if this member leads the same term.
         """
@@ -128,19 +152,12 @@ class FollowerSide:
             return None
         if self._core.role == LEADER and term == self._core.term:
             raise self._conflict(peer, Conflict(self._core.noop_index or 0))
-        comparison = self._comparisons.get(peer)
-        if comparison is None or comparison.term != term:
-            comparison = self._comparisons[peer] = Comparison(self._journal, peer, term)
-        comparison.index = max(comparison.index, self._agreed_indexes.get(peer, 0))
-        return comparison
-
-    def _is_unproven(self, comparison: Comparison) -> bool:
-        """Whether the leader is not a voter in our log, and its log is not yet verified up to our commit index.
-
-        Such a leader was either removed, or became a voter later. We follow it only once it has proved that it has our
-        committed entries, which include its removal if there was one.
-        """
-        return comparison.index < self._journal.commit_index and comparison.leader not in self._electorate.voters
+        known = self._leaders.get(peer)
+        if known is None or known.term != term:
+            known = self._leaders[peer] = KnownLeader(self._journal, peer, term)
+        known.index = max(known.index, self._agreed_indexes.get(peer, 0))
+        known.skip_committed()
+        return known
 
     def _conflict(self, peer: str, conflict: Conflict) -> Exception:
         """Returns the error to raise when a leader's log conflicts with ours.
@@ -163,13 +180,13 @@ class FollowerSide:
     # Receiving and installing the leader's snapshots.
 
     def on_snapshot_chunk(self, peer: str, chunk: SnapshotChunk) -> None:
-        comparison = self._comparison_with(peer, chunk.term)
-        if comparison is None:
+        known = self._known_leader(peer, chunk.term)
+        if known is None:
             return
-        is_held = comparison.review_snapshot(chunk.index, chunk.snapshot_term)
+        is_held = known.review_snapshot(chunk.index, chunk.snapshot_term)
         if isinstance(is_held, Conflict):
             raise self._conflict(peer, is_held)
-        is_only_voter = self._voter_side.is_voter and self._electorate.voters == (self._node_id,)
+        is_only_voter = self._voter_side.has_vote and self._electorate.voters == (self._node_id,)
         if is_only_voter and chunk.index > self._journal.last_index:
             # The only voter has every committed entry of its cluster, so this snapshot is from another log.
             raise self._conflict(peer, Conflict(chunk.index))
@@ -177,7 +194,7 @@ class FollowerSide:
         if is_held:
             # The log already has everything that the snapshot covers. Keep the log, since this member may have
             # acknowledged later entries.
-            self._core.commit(chunk.index)
+            self._journal.committed(chunk.index)
             self._answer_append(peer, chunk.index, chunk.index + 1, success=True)
             return
         if self._collected is not None:
@@ -199,7 +216,7 @@ class FollowerSide:
         self.lacks_space_bytes = 0
         self._transport.send(peer, SnapshotReply(chunk.term, chunk.index, received_bytes))
         if info is not None:
-            self._collected = (info, comparison)
+            self._collected = (info, known)
             self.begin_installation()
 
     def begin_installation(self) -> None:
@@ -209,13 +226,13 @@ class FollowerSide:
         """
         if self._collected is None or self.installation is not None:
             return
-        info, comparison = self._collected
-        if comparison is not self._comparisons.get(comparison.leader) or comparison.term != self._core.term:
+        info, known = self._collected
+        if known is not self._leaders.get(known.leader) or known.term != self._core.term:
             # The connection or the term has changed, so this member may get entries past the snapshot. Drop the
             # snapshot. The leader sends it again if it is still needed.
             self._collected = None
             self._snapshots.drop_incoming()
-        elif self._core.applied_index == self._core.commit_index:
+        elif self._core.applied_index == self._journal.commit_index:
             self.installation = Installation(info, self._snapshots, self._replica)
 
     def install(self, installation: Installation) -> None:
@@ -230,17 +247,17 @@ class FollowerSide:
                 self._journal.compact(info.index)
             else:
                 self._journal.reset(info.index, info.term, installation.state.voters)
-            self._electorate.follow_list()
             self._replica.restore(info.index, installation.state)
+            self._electorate.follow_list()
             self._core.applied_index = info.index
-            self._core.commit(info.index)
-        for comparison in self._comparisons.values():
+            self._journal.committed(info.index)
+        for known in self._leaders.values():
             # The snapshot covers only committed entries, so our log now matches every leader's log up to its index.
             # Update the comparison with each leader: the current one may not be the snapshot's sender, and may not have
             # sent anything lately.
-            comparison.index = max(comparison.index, info.index)
-            if comparison.term == self._core.term:
-                self._answer_append(comparison.leader, info.index, info.index + 1, success=True)
+            known.index = max(known.index, info.index)
+            if known.term == self._core.term:
+                self._answer_append(known.leader, info.index, info.index + 1, success=True)
 
     def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
         """Drops a snapshot that could not be prepared, and asks the leader to start again."""

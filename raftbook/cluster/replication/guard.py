@@ -3,7 +3,7 @@
 
 The core (0.3.17) has three faults here. It truncates its log after every append, even without a conflict. It commits
 entries that were never compared with the leader's. And it acknowledges its whole log when only a part was verified. So
-each append passes through a `Comparison`. That finds the *verified* index, up to which this log is known to equal the
+each append passes through a `KnownLeader`. That finds the *verified* index, up to which this log is known to equal the
 leader's, and passes on only new or conflicting entries.
 
 Raft itself assumes that two entries with the same index and term are equal. After an operator's mistake, that can be
@@ -24,6 +24,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from raftbook.cluster.replication.journal import Journal
+from raftbook.cluster.replication.membership import Voters
 from raftbook.errors import LogConflictError
 
 
@@ -48,19 +49,41 @@ class Verified(NamedTuple):
     entries: list[tuple[bytes, int, int]]
 
 
-class Comparison:
-    """Tracks how far this log matches that of `leader`, for one term and one connection.
+class KnownLeader:
+    """All that a follower knows of `leader`, which claims to lead `term`, on one connection.
 
-    An append is accepted only if its previous entry is at or before `index`.
+    Only a new connection to that peer, or its later term, replaces this object. The leader starts its `Progress` again
+    at just these moments, so only then does its first append reach the end of its log.
     """
 
     def __init__(self, log: Journal, leader: str, term: int) -> None:
         self.leader = leader
         self.term = term
+        self.index = 0
+        """The verified index. An append is accepted only if its previous entry is at or before it."""
+        self.end_index: int | None = None
+        """The end of the leader's log at its first append. Any later entry was proposed after this process started."""
         self._log = log
-        self._has_seen_end = False
-        first_index = log.last_regular_index(log.commit_index)
-        self.index = log.commit_index if first_index is None else first_index - 1
+        self.skip_committed()
+
+    def skip_committed(self) -> None:
+        """Moves `index` up to the last committed entry with commands, which another leader may have brought since."""
+        log = self._log
+        if self.index < log.commit_index:
+            first_index = log.last_regular_index(log.commit_index)
+            self.index = max(self.index, log.commit_index if first_index is None else first_index - 1)
+
+    def is_proven(self, voters: Voters) -> bool:
+        """Whether the leader is one of our `voters`, or its log is verified up to our commit index.
+
+        Any other leader was either removed, or became a voter later. We follow it only once it has proved that it has
+        our committed entries, which include its removal if there was one.
+        """
+        return self.index >= self._log.commit_index or self.leader in voters
+
+    def has_renewed(self, index: int) -> bool:
+        """Whether the committed entry `index` is of this leader's term, and was proposed after this process started."""
+        return self.end_index is not None and index > self.end_index and self._log.term_at(index) == self.term
 
     def review_append(
         self, previous: tuple[int, int], leader_commit_index: int, entries: Sequence[tuple[int, bytes]]
@@ -71,12 +94,12 @@ class Comparison:
         """
         log, (index, term) = self._log, previous
         verified_index = index + len(entries)
-        if verified_index and not self._has_seen_end:
+        if verified_index and self.end_index is None:
             # Detect a leader that lacks entries which we know to be committed. A leader's first append reaches the end
             # of its log, so it shows that log's length. A heartbeat at index 0 does not, and is skipped.
             if verified_index < log.commit_index:
                 return Conflict(verified_index + 1)
-            self._has_seen_end = True
+            self.end_index = verified_index
         if self._contradicts(index, term):
             return Conflict(index)
         if index > self.index:

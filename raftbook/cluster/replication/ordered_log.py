@@ -29,6 +29,11 @@ class RaftSettings(NamedTuple):
     notice_wait_s: float = 0.002
     """How long a busy leader delays a commit notice, so that its next append can replace it (commit_notices.py)."""
 
+    @property
+    def slowest_sync_s(self) -> float:
+        """The longest sync for which a leader waits at a follower. A slower disk counts as one that hangs."""
+        return 4 * self.fallback_timeout_s
+
 
 class LogStatus(NamedTuple):
     """One member's Raft role, term and log indexes."""

@@ -62,6 +62,6 @@ def _says_no_less(message: Message, held: Message) -> bool:
         and isinstance(held, AppendReply)
         and message.success
         and held.success
-        and (message.term, message.is_voter) == (held.term, held.is_voter)
+        and (message.term, message.is_trusted) == (held.term, held.is_trusted)
         and message.match_index >= held.match_index
     )

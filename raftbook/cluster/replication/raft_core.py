@@ -6,16 +6,11 @@ it, and PYSYNCOBJ.md says which parts of the library are replaced.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Final
 
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import Voters
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.cluster.replication.syncobj import NEVER_S, CoreCallbacks, PeerNode, make_core
-
-FOLLOWER: Final = 0
-CANDIDATE: Final = 1
-LEADER: Final = 2
+from raftbook.cluster.replication.syncobj import FOLLOWER, LEADER, NEVER_S, PeerNode, VoteCallbacks, make_core
 
 
 class RaftCore:
@@ -27,21 +22,15 @@ class RaftCore:
         node_id: str,
         voters: Voters,
         journal: Journal,
-        callbacks: CoreCallbacks,
+        callbacks: VoteCallbacks,
         clock: Callable[[], float],
         settings: RaftSettings,
     ) -> None:
         self._clock = clock
-        self._settings = settings
         nodes = {node: PeerNode(node, number) for number, node in enumerate(sorted({*voters, node_id}), start=1)}
         self._self_node = nodes.pop(node_id)
         self._nodes = nodes
         """The other voters, and every other peer that has ever connected."""
-        self._callbacks = callbacks
-        self.commit_is_due = True
-        """Whether the next `tick` must recompute the commit index, as after an acknowledgement of new entries."""
-        self._review_at = float("-inf")
-        """The time at which a leader steps down, unless a majority has answered meanwhile."""
         self._core = make_core(self._self_node, list(nodes.values()), journal, callbacks, settings)
         self._journal = journal
 
@@ -63,19 +52,6 @@ class RaftCore:
         return None if node is None else str(node.node_id)
 
     @property
-    def commit_index(self) -> int:
-        index: int = self._core._SyncObj__raftCommitIndex
-        return index
-
-    @property
-    def durable_commit_index(self) -> int:
-        """The last index that is both committed and on this disk.
-
-        It can be below the commit index: for example, a sole voter commits in memory before it syncs.
-        """
-        return min(self.commit_index, self._journal.durable_index)
-
-    @property
     def applied_index(self) -> int:
         index: int = self._core._SyncObj__raftLastApplied
         return index
@@ -89,11 +65,6 @@ class RaftCore:
         """Index of the no-op with which this leader opened its term; None before it first led."""
         index: int | None = self._core._SyncObj__noopIDx
         return index
-
-    def set_match_index(self, peer: str, index: int) -> None:
-        self._core._SyncObj__raftMatchIndex[self._node(peer)] = index
-        if index > self._core._SyncObj__raftCommitIndex:
-            self.commit_is_due = True
 
     def heard_from(self, peer: str) -> None:
         """Records that a peer answered. A leader steps down if a majority of the voters stops answering."""
@@ -112,18 +83,16 @@ class RaftCore:
         """
         return float(self._core._SyncObj__lastResponseTime.get(self._node(peer), float("-inf")))
 
-    # Operations that drive PySyncObj's core: ticks, appends, elections and changes of voters.
+    # Operations that drive PySyncObj's core: commits, appends, elections and changes of voters.
 
     def set_voters(self, voters: Voters) -> None:
         """Tells the core which nodes count in elections and commits."""
         core = self._core
         others = {self._node(voter) for voter in voters if voter != self._self_node.id}
         for node in others - core._SyncObj__otherNodes:
-            core._SyncObj__raftMatchIndex[node] = 0
             # Count a new voter as just heard, or the leader might step down at once.
             core._SyncObj__lastResponseTime[node] = self._clock()
         core._SyncObj__otherNodes = others
-        self.commit_is_due = True
 
     def _node(self, node_id: str) -> PeerNode:
         node = self._nodes.get(node_id)
@@ -131,28 +100,17 @@ class RaftCore:
             node = self._nodes[node_id] = PeerNode(node_id, len(self._nodes) + 2)
         return node
 
-    def tick(self) -> None:
-        """Let the core do what is due: commit, apply, send a heartbeat, step down.
+    def review(self, match_index: Callable[[str], int]) -> None:
+        """Lets a leader commit what a majority has, and step down if no majority answers.
 
-        This is called at every step, so it runs the core only if there may be something to do. A follower only applies
-        entries, since it campaigns on demand. A leader has more to do after an acknowledgement that may commit
-        something, or when a heartbeat is due.
+        `match_index` returns the index up to which a voter's acknowledgements count.
         """
         core = self._core
-        if core._SyncObj__raftState == LEADER:
-            now = self._clock()
-            if self.commit_is_due or now >= self._review_at or now > core._SyncObj__newAppendEntriesTime:
-                self.commit_is_due = not core._SyncObj__otherNodes
-                core.doTick(0.0)
-                if self.commit_is_due:
-                    # With only one voter, PySyncObj also commits entries that are not on disk yet. Take those commits
-                    # back.
-                    core._SyncObj__raftCommitIndex = min(self.commit_index, self._journal.durable_index)
-                self._review_at = self._majority_answered_at() + self._settings.fallback_timeout_s
-                return
-        self._callbacks.apply_committed()
+        for node in core._SyncObj__otherNodes:
+            core._SyncObj__raftMatchIndex[node] = match_index(node.node_id)
+        core.doTick(0.0)
 
-    def _majority_answered_at(self) -> float:
+    def majority_answered_at(self) -> float:
         """The last time at which a majority, this leader among it, had answered. O(voters)."""
         others, times = self._core._SyncObj__otherNodes, self._core._SyncObj__lastResponseTime
         if not others:
@@ -172,14 +130,6 @@ class RaftCore:
 
     def disconnected(self, peer: str) -> None:
         self._core._SyncObj__onNodeDisconnected(self._node(peer))
-
-    @property
-    def leader_due_at(self) -> float:
-        """The time at which a leader must next send a heartbeat or step down, if nothing else happens before."""
-        return min(self._review_at, self._core._SyncObj__newAppendEntriesTime) if self._nodes else float("inf")
-
-    def heartbeat_sent(self) -> None:
-        self._core._SyncObj__newAppendEntriesTime = self._clock() + self._settings.heartbeat_s
 
     def campaign(self) -> None:
         """Stand for election now: the core raises its term, votes for itself and asks for votes."""
@@ -240,8 +190,3 @@ class RaftCore:
     def vote_for(self, leader: str) -> None:
         """Records this term's vote as given to `leader`, so that a recovered member cannot vote twice in the term."""
         self._core._SyncObj__setCurrentTerm(self.term, leader)
-
-    def commit(self, index: int) -> None:
-        """Raises the commit index to `index`. It never lowers it."""
-        self._core._SyncObj__raftCommitIndex = max(self.commit_index, index)
-        self._journal.committed(index)

@@ -36,10 +36,13 @@ class Progress:
 
     next_index: int
     match_index: int = 0
-    is_voter: bool = False
+    is_trusted: bool = False
     """Whether the follower reports that it is not recovering. Only then do its acknowledgements count."""
-    voter_match_index: int = 0
-    """The highest index that it has acknowledged as a voter."""
+    trusted_match_index: int = 0
+    """The highest index that it has acknowledged while it was trusted."""
+    sync_s: float = 0.0
+    slow_until: float = float("-inf")
+    """The duration of its syncs according to its last DiskNotice, and the time until which that notice is valid."""
     is_probing: bool = True
     sent_at: float = float("-inf")
     """The time of the last append, or minus infinity if none was sent since probing began."""
@@ -76,12 +79,18 @@ class Progress:
 class Replicator:
     """The leader's view of its followers, for one term. O(1) a message, apart from the entries it carries."""
 
-    def __init__(self, journal: Journal, send: Callable[[str, AppendEntries], bool], settings: RaftSettings) -> None:
+    def __init__(
+        self,
+        journal: Journal,
+        voters: Callable[[], Voters],
+        send: Callable[[str, AppendEntries], bool],
+        settings: RaftSettings,
+    ) -> None:
+        """`voters` returns the current voters. Every other peer is an observer."""
+        self._voters = voters
         self._journal = journal
         self._send = send
         self._settings = settings
-        self.voters: Voters = ()
-        """The current voters. Every other peer is an observer."""
         self._progress: dict[str, Progress] = {}
         self.paused: set[str] = set()
         """The peers that get only heartbeats. The set is kept across terms."""
@@ -97,7 +106,7 @@ class Replicator:
         self._progress = {peer: Progress(next_index) for peer in peers}
 
     def progress(self, peer: str) -> Progress:
-        """Returns a follower's progress. A new one starts at the end of the log, as `Standing.leader_heard` expects."""
+        """Returns a follower's progress. A new one starts at the end of the log, as `KnownLeader.end_index` expects."""
         progress = self._progress.get(peer)
         if progress is None:
             progress = self._progress[peer] = Progress(self._journal.last_index + 1)
@@ -139,10 +148,10 @@ class Replicator:
         """The last entry that `peer` may get now."""
         if peer in self.paused:
             return 0
-        return self._journal.last_index if peer in self.voters else commit_index
+        return self._journal.last_index if peer in self._voters() else commit_index
 
     def _has_room(self, peer: str, progress: Progress) -> bool:
-        return progress.in_flight_bytes < (self._settings.window_bytes if peer in self.voters else 1)
+        return progress.in_flight_bytes < (self._settings.window_bytes if peer in self._voters() else 1)
 
     def _fitting_index(self, peer: str, progress: Progress) -> int:
         """Returns a heartbeat's `previous_index`: the last entry that the follower should have by then."""
@@ -186,12 +195,12 @@ class Replicator:
         A rejection carries the rejected index in `match_index`. A stale rejection, of an earlier append, is ignored.
         """
         progress = self.progress(peer)
-        progress.is_voter = reply.is_voter
+        progress.is_trusted = reply.is_trusted
         if reply.success:
             if reply.match_index > self._journal.last_index:
                 return False
-            if reply.is_voter:
-                progress.voter_match_index = max(progress.voter_match_index, reply.match_index)
+            if reply.is_trusted:
+                progress.trusted_match_index = max(progress.trusted_match_index, reply.match_index)
             was_limited = progress.is_probing or not self._has_room(peer, progress)
             progress.acknowledged(reply.match_index, self._journal.base_index)
             may_go_on = was_limited and not progress.needs_snapshot and peer not in self.paused
@@ -207,4 +216,4 @@ class Replicator:
     def countable_match(self, peer: str) -> int:
         """Returns the match index that counts towards a commit: at most the leader's durable index, 0 if recovering."""
         progress = self.progress(peer)
-        return min(progress.voter_match_index, self._journal.durable_index) if progress.is_voter else 0
+        return min(progress.trusted_match_index, self._journal.durable_index) if progress.is_trusted else 0

@@ -1,5 +1,5 @@
 # Compiled with mypyc.
-"""Notices a disk that hangs. A member with such a disk must not lead, since a commit needs the leader's own disk."""
+"""Times the syncs of the log, to notice a disk that is slow or hangs. A commit needs the leader's own disk."""
 
 from collections.abc import Callable
 
@@ -7,24 +7,25 @@ from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 
 
 class SyncWatch:
-    def __init__(self, wal: WriteAheadLog, clock: Callable[[], float], timeout_s: float) -> None:
+    def __init__(self, wal: WriteAheadLog, clock: Callable[[], float]) -> None:
+        self.waited_s = 0.0
+        """The time for which writes have been pending while none has reached the disk, as of the last `look`."""
+        self.last_sync_s = self.earlier_sync_s = 0.0
+        """The durations of the last two syncs."""
         self._wal = wal
         self._clock = clock
-        self._timeout_s = timeout_s
         self._synced_position = wal.durable_position
-        self._synced_at = clock()
+        self._waits_since: float | None = None
 
     def look(self) -> None:
-        synced_position = self._wal.durable_position
-        if synced_position != self._synced_position or synced_position >= self._wal.position:
+        now, synced_position = self._clock(), self._wal.durable_position
+        since = now if self._waits_since is None else self._waits_since
+        if synced_position != self._synced_position:
             self._synced_position = synced_position
-            self._synced_at = self._clock()
+            self.earlier_sync_s, self.last_sync_s, since = self.last_sync_s, now - since, now
+        self._waits_since = since if synced_position < self._wal.position else None
+        self.waited_s = now - since
 
     def excuse(self) -> None:
-        """Restarts the timeout after the member was too busy to write."""
-        self._synced_at = self._clock()
-
-    @property
-    def stalls(self) -> bool:
-        """Whether writes are pending, and none has reached the disk for longer than `timeout_s`."""
-        return self._clock() - self._synced_at > self._timeout_s
+        """Restarts the timing after the member was too busy to write."""
+        self._waits_since = None

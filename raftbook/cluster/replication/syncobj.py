@@ -30,16 +30,18 @@ SUPPORTED_VERSION: Final = "0.3.17"
 
 NEVER_S: Final = 1e12
 
+FOLLOWER: Final = 0
+CANDIDATE: Final = 1
+LEADER: Final = 2
+
 version = cache(metadata.version)  # Cached: it reads files, and a simulation starts thousands of nodes.
 
 
-class CoreCallbacks(Protocol):
-    """The callbacks through which the core sends votes, replicates entries and applies them."""
+class VoteCallbacks(Protocol):
+    """The callbacks through which the core asks for votes, and grants them."""
 
     def send_vote_request(self, peer: str, term: int, last_index: int, last_term: int) -> None: ...
     def send_vote_reply(self, peer: str, term: int) -> None: ...
-    def replicate(self) -> None: ...
-    def apply_committed(self) -> None: ...
 
 
 def check_version() -> None:
@@ -103,13 +105,10 @@ class _JournalAdapter(PySyncObjJournal):  # type: ignore[misc]
         pass
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803 (PySyncObj's name)
-        """Does nothing: the core's commit index is not stored, since it could exceed the log on disk.
-
-        After a restart, the leader sends the commit index again.
-        """
+        """Does nothing: the core's commit index is the journal's already (see `_Core`)."""
 
     def getRaftCommitIndex(self) -> int:  # noqa: N802 (PySyncObj's name)
-        return self._journal.base_index
+        return self._journal.commit_index
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803 (PySyncObj's name)
         self._journal.record_vote(term, votedForNodeId)
@@ -168,20 +167,34 @@ class _VoteTransport(Transport):  # type: ignore[misc]
 class _Core(SyncObj):  # type: ignore[misc]
     """PySyncObj with the parts disabled that raftbook replaces. The odd method names are due to name mangling."""
 
-    def __init__(self, node: PeerNode, others: Sequence[PeerNode], conf: SyncObjConf, callbacks: CoreCallbacks) -> None:
+    def __init__(
+        self, node: PeerNode, others: Sequence[PeerNode], conf: SyncObjConf, journal: Journal, callbacks: VoteCallbacks
+    ) -> None:
         self.callbacks = callbacks
+        self._journal = journal
         super().__init__(node, others, conf, nodeClass=PeerNode, transportClass=_VoteTransport)
+
+    @property
+    def _SyncObj__raftCommitIndex(self) -> int:  # noqa: N802 (PySyncObj's name)
+        """The commit index. Only the journal stores it."""
+        return self._journal.commit_index
+
+    @_SyncObj__raftCommitIndex.setter
+    def _SyncObj__raftCommitIndex(self, index: int) -> None:  # noqa: N802 (PySyncObj's name)
+        # PySyncObj counts the leader's own log even before it is on disk, so a sole voter would commit too soon.
+        leads = self._SyncObj__raftState == LEADER
+        self._journal.committed(min(index, self._journal.durable_index) if leads else index)
 
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802 (PySyncObj's name)
         """Returns a timeout that never ends, so that the core campaigns only through `RaftCore.campaign`."""
         return NEVER_S
 
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802 (PySyncObj's name)
-        self.callbacks.apply_committed()
-        return False  # False tells the core that it need not send anything.
+        """Does nothing: `Applier` applies entries. False tells the core that it need not send anything."""
+        return False
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802 (PySyncObj's name)
-        self.callbacks.replicate()
+        """Does nothing: `LeaderSide` sends entries."""
 
     def _SyncObj__sendNextNodeIdx(self, *args: object, **kwargs: object) -> None:  # noqa: N802 (PySyncObj's name)
         """Does nothing: `FollowerSide` acknowledges entries.
@@ -199,11 +212,11 @@ class _Core(SyncObj):  # type: ignore[misc]
         raise AssertionError("the core does not install snapshots")
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> None:  # noqa: ARG002, N802 (PySyncObj's)
-        raise AssertionError("commands are applied by apply_committed alone; PySyncObj's way would unpickle them")
+        raise AssertionError("commands are applied by the Applier alone; PySyncObj's way would unpickle them")
 
 
 def make_core(
-    node: PeerNode, others: Sequence[PeerNode], journal: Journal, callbacks: CoreCallbacks, settings: RaftSettings
+    node: PeerNode, others: Sequence[PeerNode], journal: Journal, callbacks: VoteCallbacks, settings: RaftSettings
 ) -> Any:
     """Returns a SyncObj that does nothing until it is ticked. Raises ConfigError for another PySyncObj version."""
     check_version()
@@ -221,6 +234,6 @@ def make_core(
         logCompactionMinEntries=2**62,
         logCompactionMinTime=NEVER_S,
     )
-    core = _Core(node, others, conf, callbacks)
+    core = _Core(node, others, conf, journal, callbacks)
     core._SyncObj__needLoadDumpFile = False
     return core

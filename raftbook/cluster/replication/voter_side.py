@@ -21,9 +21,10 @@ from raftbook.cluster.replication.network.messages import (
 )
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.outbox import Outbox
-from raftbook.cluster.replication.raft_core import CANDIDATE, FOLLOWER, LEADER, RaftCore
+from raftbook.cluster.replication.raft_core import RaftCore
 from raftbook.cluster.replication.storage.write_ahead_log import WriteAheadLog
 from raftbook.cluster.replication.sync_watch import SyncWatch
+from raftbook.cluster.replication.syncobj import CANDIDATE, FOLLOWER, LEADER
 
 
 class VoterSide:
@@ -63,8 +64,7 @@ class VoterSide:
         self._patient_until = self._leader_heard_at = float("-inf")
         self._transfer_term = 0
         """The last term in which this member campaigned because of a leadership transfer."""
-        self.is_old_copy = False
-        """Whether a peer has shown that this process started with a shorter log than the node once had."""
+        self._awaits_disk = False
         self.election_at = 0.0
         """The time at which this member asks for pre-votes, unless it hears from a leader before."""
         self._plan_first_election()
@@ -74,47 +74,56 @@ class VoterSide:
     @property
     def is_trusted(self) -> bool:
         """Whether the disk has all of this member's votes and acknowledged entries. False while it is recovering."""
-        return self._standing.is_voter
+        return self._standing.is_trusted
 
     @property
-    def is_voter(self) -> bool:
-        """Whether this member is trusted and in the list of voters, so that its votes and acknowledgements count."""
-        return self._standing.is_voter and self._node_id in self._electorate.voters
+    def has_vote(self) -> bool:
+        """Whether this member is a trusted voter, so that its votes and acknowledgements count."""
+        return self._standing.is_trusted and self._node_id in self._electorate.voters
 
     def greeted(self, peer: str, *, peer_is_fresh: bool) -> None:
         self._standing.greeted(peer, peer_is_fresh=peer_is_fresh)
 
-    def saw_append(self, leader: str, term: int, last_index: int) -> None:
-        self._standing.leader_heard(leader, term, last_index)
-
-    def review_standing(self) -> None:
-        """Makes a recovering member trusted if it has caught up, or if it founds a new cluster."""
-        commit_index = self._core.durable_commit_index
-        commit_term = self._journal.term_at(commit_index)
-        caught_up_with = self._standing.caught_up_with(commit_index, commit_term, self._core.term)
-        if caught_up_with is not None or self._standing.founds_cluster(self._clock()):
-            self.has_founded = caught_up_with is None
-            self._standing.become_voter()
-            self._wal.record_voter(voter=True)
-            if caught_up_with is not None and self._journal.voted_for is None:
-                self._core.vote_for(caught_up_with)
+    def review_standing(self, recovered_from: str | None) -> None:
+        """Makes a recovering member trusted if it has recovered from this leader, or if it founds a new cluster."""
+        if recovered_from is not None or self._standing.founds_cluster(self._clock()):
+            self.has_founded = recovered_from is None
+            self._standing.trust()
+            # Store the commit index first. Without a list of voters, a restart needs it to find the founders.
+            self._wal.record_commit()
+            if recovered_from is not None and self._journal.voted_for is None:
+                self._core.vote_for(recovered_from)
+            self._wal.record_trust(is_trusted=True)
             self._plan_first_election()
 
-    def distrust_old_copy(self) -> None:
-        """Puts the member into recovery, since an old copy of its folder lacks later votes and acknowledgements."""
-        self.is_old_copy = True
-        self._standing.is_voter = False
-        self._wal.record_voter(voter=False)
+    def distrust(self) -> None:
+        """Puts the member into recovery, since its disk may lack votes and acknowledgements that it once gave."""
+        self.has_founded = self._standing.is_trusted = False
+        self._wal.record_trust(is_trusted=False)
         self._pre_ballot.close()
 
     # The election timer, which starts a campaign when no leader is heard.
 
     def tick(self) -> None:
         """Asks for votes if no leader was heard in time. Call it only while this member does not lead."""
-        if self._clock() >= self.election_at:
+        if self._awaits_disk:
+            # An election that waits for this member's own disk has not failed.
+            self.postpone_election()
+        self._awaits_disk = self._journal.is_writing_vote and self._core.leader is None
+        if self._clock() >= self.election_at and not self._is_learning_founders:
             self.postpone_election()
             self._core.forget_leader()
             self._ask_for_pre_votes()
+
+    @property
+    def _is_learning_founders(self) -> bool:
+        """Whether the log has no list of voters, and an entry that is still to be applied may name the founders."""
+        return not self._electorate.is_listed and self._core.applied_index < self._journal.durable_commit_index
+
+    @property
+    def _may_stand(self) -> bool:
+        stalls = self._disk.waited_s > self._settings.fallback_timeout_s
+        return self.has_vote and not stalls and not self._is_learning_founders
 
     def _plan_first_election(self) -> None:
         """Sets the election timer. A lone voter campaigns at once, since no other node can lead."""
@@ -133,6 +142,7 @@ class VoterSide:
             self.postpone_election()
 
     def leader_heard(self) -> None:
+        self._standing.leader_heard()
         self._leader_heard_at = self._clock()
         self._pre_ballot.close()
         self.postpone_election()
@@ -144,7 +154,6 @@ class VoterSide:
         hear the leader, and will not grant the pre-vote.
         """
         self._leader_heard_at = float("-inf")
-        self._standing.leader_lost()
         soon = self._clock() + self._random.uniform(0.0, self._settings.election_timeout_min_s / 2)
         self.election_at = min(self.election_at, soon)
 
@@ -165,7 +174,7 @@ class VoterSide:
     # Campaigning: asking for pre-votes and votes, and counting them.
 
     def _ask_for_pre_votes(self) -> None:
-        if not self.is_voter or self._disk.stalls:
+        if not self._may_stand:
             return
         self._pre_ballot.open(self._core.term + 1, self._node_id, self._electorate.voters)
         last = (self._journal.last_index, self._journal.last_term)
@@ -203,7 +212,7 @@ class VoterSide:
             self._transport.send(peer, TermNotice(self._core.term))
             return
         follows = wish.term == self._core.term and peer == self._core.leader and self._core.role == FOLLOWER
-        if follows and self.is_voter and not self._disk.stalls:
+        if follows and self._may_stand:
             self._transfer_term = self._core.term + 1
             self.postpone_election()
             self._campaign()
@@ -218,12 +227,14 @@ class VoterSide:
         self.adopt_term(notice.term)
 
     def on_vote_request(self, peer: str, request: VoteRequest) -> None:
-        if not self._standing.is_voter:
+        if not self._standing.is_trusted:
             return
         is_transfer = request.handed_over and not request.pre_vote
         if self._hears_a_leader() and not is_transfer:
             return
         if request.pre_vote:
+            if self._journal.is_writing_vote:
+                return  # An election waits for this disk. Another one would end it, and then wait just as long.
             is_current = log_is_current(self._journal, request.last_index, request.last_term)
             granted = is_current and request.term > self._core.term
             term = request.term if granted else self._core.term

@@ -175,10 +175,10 @@ class Operator:
         if EVIDENCE_NAME in node.disk.names() or CONFLICT_NAME in node.disk.names():
             return False
         folder = StorageFolder(node.disk, CLUSTER_NAME, node.node_id, node.wall_clock_ns())
-        if folder.is_voter:
+        if folder.is_trusted:
             folder.begin_anew(new_cluster_id(self._random), (node.node_id,))
             node.start()
-        return folder.is_voter
+        return folder.is_trusted
 
     def _start_twice(self, *, recovers: bool) -> bool:
         """Starts a copy of a node's folder on another machine."""

@@ -25,13 +25,13 @@ from raftbook.cluster.node.snapshots import NodeSnapshots
 from raftbook.cluster.node.submissions import Submissions
 from raftbook.cluster.replication.elections import Standing
 from raftbook.cluster.replication.follower_side import FollowerSide
-from raftbook.cluster.replication.guard import Comparison, Mismatch, Verified
+from raftbook.cluster.replication.guard import KnownLeader, Mismatch, Verified
 from raftbook.cluster.replication.journal import Journal, ListedVoters
 from raftbook.cluster.replication.leader_side import LeaderSide
 from raftbook.cluster.replication.membership import Follower, Voters, VoterStep, encode_voters
 from raftbook.cluster.replication.network.messages import AppendReply
 from raftbook.cluster.replication.outbox import Outbox
-from raftbook.cluster.replication.raft_core import LEADER, RaftCore
+from raftbook.cluster.replication.raft_core import RaftCore
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.replicator import Replicator
 from raftbook.cluster.replication.sequencer import Sequencer
@@ -187,8 +187,8 @@ def _remedy(
     return register
 
 
-@_remedy("only a conflict truncates", PYSYNCOBJ, Comparison, "review_append")
-def _truncating_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
+@_remedy("only a conflict truncates", PYSYNCOBJ, KnownLeader, "review_append")
+def _truncating_review(review_append: Any, comparison: KnownLeader, *arguments: Any) -> Any:
     """Bug: a follower treats every received entry as new, and so truncates its log even without a conflict."""
     review = review_append(comparison, *arguments)
     previous, _, entries = arguments
@@ -198,8 +198,8 @@ def _truncating_review(review_append: Any, comparison: Comparison, *arguments: A
     return Verified(review.verified_index, review.commit_index, previous, fresh)
 
 
-@_remedy("nothing is committed that was not compared", PYSYNCOBJ, Comparison, "review_append")
-def _committing_review(review_append: Any, comparison: Comparison, *arguments: Any) -> Any:
+@_remedy("nothing is committed that was not compared", PYSYNCOBJ, KnownLeader, "review_append")
+def _committing_review(review_append: Any, comparison: KnownLeader, *arguments: Any) -> Any:
     """Bug: accepts the leader's commit index even for entries that were not compared with the leader's."""
     review = review_append(comparison, *arguments)
     _, leader_commit_index, _ = arguments
@@ -224,19 +224,20 @@ _remedy("promises wait for the disk", PYSYNCOBJ, Outbox, "send")(
 @_remedy("", PYSYNCOBJ, Replicator, "countable_match")
 def _match_without_own_disk(_: Any, replicator: Replicator, peer: str) -> int:
     progress = replicator.progress(peer)
-    return progress.voter_match_index if progress.is_voter else 0
+    return progress.trusted_match_index if progress.is_trusted else 0
 
 
-@_remedy("the leader's own disk counts", PYSYNCOBJ, RaftCore, "durable_commit_index", _match_without_own_disk)
-def _commit_in_memory(_: Any, core: RaftCore) -> int:
+@_remedy("the leader's own disk counts", PYSYNCOBJ, RaftCore, "review", _match_without_own_disk)
+def _commit_in_memory(review: Any, core: RaftCore, match_index: Any) -> None:
     """Bug: the leader counts itself toward an entry's majority before the entry is on its disk."""
-    return core.commit_index if core.role == LEADER else min(core.commit_index, core._journal.durable_index)
+    core._journal._wal.durable_index = core._journal.last_index
+    review(core, match_index)
 
 
 @_remedy("a vote outlives its process", PYSYNCOBJ, Journal, "__init__")
 def _forgetful_journal(begin: Any, journal: Journal, *arguments: Any) -> None:
     begin(journal, *arguments)
-    journal.voted_for = None
+    journal._wal._state.voted_for = journal._wal._image.state.voted_for = None
 
 
 REMEDIES.append(
@@ -274,7 +275,7 @@ def _sync_that_forgives(sync: Any, *arguments: Any) -> None:
 
 @_remedy("pre-vote", PYSYNCOBJ, VoterSide, "_ask_for_pre_votes")
 def _campaign_at_once(_: Any, node: VoterSide) -> None:
-    if node._standing.is_voter:
+    if node._standing.is_trusted:
         node._ballot.open(node._core.term + 1, node._node_id, node._electorate.voters)
         node._core.campaign()
 
@@ -304,7 +305,7 @@ _no_reminder = _remedy("", OWN, RaftNode, "reminded", _unconfirmed)(lambda *_: N
 
 @_remedy("an empty disk does not vote", OWN, Standing, "__init__", _no_reminder)
 def _always_voter(begin: Any, standing: Standing, founders: Voters, **arguments: Any) -> None:
-    begin(standing, founders, **{**arguments, "is_voter": True})
+    begin(standing, founders, **{**arguments, "is_trusted": True})
 
 
 @_remedy("every start has an origin of its own", OWN, StorageFolder, "__init__")
@@ -362,7 +363,6 @@ def _last_origin_first(pack: Any, sequencer: Sequencer, intake: Any, in_flight: 
 def _propose_any(_: Any, node: LeaderSide, voters: Voters) -> int:
     index = node._core.add(encode_voters(voters))
     node._electorate.follow_list()
-    node._replicator.voters = voters
     node.replicate()
     return index
 
@@ -447,8 +447,8 @@ def _greets_only_empty_peers(greeted: Any, standing: Standing, peer: str, *, pee
         greeted(standing, peer, peer_is_fresh=True)
 
 
-@_remedy("the commands are compared, not only their terms", ACCIDENT, Comparison, "review_append")
-def _believing_review(review_append: Any, comparison: Comparison, previous: tuple[int, int], *rest: Any) -> Any:
+@_remedy("the commands are compared, not only their terms", ACCIDENT, KnownLeader, "review_append")
+def _believing_review(review_append: Any, comparison: KnownLeader, previous: tuple[int, int], *rest: Any) -> Any:
     """Bug: assumes, as plain Raft does, that two logs with the same term at an index are equal up to there."""
     log = comparison._log
     if log.term_at(previous[0]) == previous[1]:
@@ -457,11 +457,11 @@ def _believing_review(review_append: Any, comparison: Comparison, previous: tupl
     return Mismatch(log.last_index + 1) if previous[0] > log.last_index else review
 
 
-@_remedy("a leader has to reach what is committed", ACCIDENT, Comparison, "__init__")
-def _any_length(begin: Any, comparison: Comparison, *arguments: Any) -> None:
+@_remedy("a leader has to reach what is committed", ACCIDENT, KnownLeader, "__init__")
+def _any_length(begin: Any, comparison: KnownLeader, *arguments: Any) -> None:
     """Bug: a node accepts any entries older than its snapshot as matching, even those of another cluster."""
     begin(comparison, *arguments)
-    comparison._has_seen_end = True
+    comparison.end_index = 0
 
 
 _no_evidence = _remedy("", ACCIDENT, Journal, "_evidently_committed_index")(lambda *_: 0)

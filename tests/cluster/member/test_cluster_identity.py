@@ -90,7 +90,7 @@ def test_the_cluster_id_is_stored_in_the_log_in_snapshots_and_in_each_data_folde
         trade(cluster, 1)
         (cluster_id,) = ids_of(cluster.running)
         for node in cluster.running:
-            assert cluster_id.encode() in node.journal.command_at(3)
+            assert cluster_id.encode() in node.journal.command_at(4)
             assert StateMachine.from_snapshot(node.state.to_snapshot()).cluster_id == cluster_id
             node.lose_power()
             assert StorageFolder(node.disk, CLUSTER_NAME, node.node_id, 1).binding.cluster_id == cluster_id
@@ -106,8 +106,8 @@ def test_the_first_leader_is_ready_only_once_the_cluster_has_its_id():
 def test_an_uncommitted_cluster_id_is_discarded_after_a_leader_change():
     with make_cluster() as cluster:
         first = cluster.wait_for_leader()
-        cluster.wait(lambda: first.journal.last_index == 3)
-        lost = first.journal.command_at(3)
+        cluster.wait(lambda: first.journal.last_index == 4)
+        lost = first.journal.command_at(4)
         cluster.network.message_filter = lambda sender, *_: sender != first.node_id
         cluster.network.cut_off(first.node_id)
         first.kill()
@@ -126,7 +126,7 @@ def test_a_leader_is_elected_although_only_one_survivor_has_learned_the_cluster_
     with make_cluster() as cluster:
         first = cluster.wait_for_leader()
         informed, lagging = cluster.others(first)
-        cluster.wait(lambda: lagging.journal.last_index == 2)
+        cluster.wait(lambda: lagging.journal.last_index == 3)
         cluster.network.cut_off(lagging.node_id, first.node_id)
         cluster.wait(lambda: informed.member.identity.cluster_id is not None)
         first.kill()
@@ -208,7 +208,7 @@ def test_a_leader_with_another_log_is_rejected_unless_it_has_the_same_cluster_id
         trade(cluster, 1)
         leader = cluster.wait_for_leader()
         node, peer = cluster.others(leader)
-        node.member.received(peer.node_id, peer.member.identity.notice if has_same_id else ClusterNotice())
+        node.member.received(peer.node_id, peer.member.identity.notice.plain() if has_same_id else ClusterNotice())
         first_append = AppendEntries(node.raft.term + 1, 0, 0, 0, ((node.raft.term + 1, b"\x01"),))
         error, words = (
             (LogConflictError, "differs") if has_same_id else (ProtocolError, "leads another cluster of this name")

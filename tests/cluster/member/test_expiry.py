@@ -55,7 +55,7 @@ class Alone:
         self._folder = StorageFolder(SimulatedDisk(), "alone", "n1", START_NS)
         self.member = Member(
             node_id="n1",
-            members=("n1",),
+            founders_of=lambda _: ("n1",),
             folder=self._folder,
             transport=self,
             observer=self,

@@ -159,12 +159,12 @@ def test_an_unreachable_node_blocks_a_feature_level_upgrade_until_it_is_removed(
         cluster.wait(lambda: leader.state.exchange.feature_level == 3)
 
 
-def test_the_log_has_no_voter_list_until_membership_changes():
+def test_a_new_cluster_lists_its_voters_once_and_before_any_command():
     with make_cluster() as cluster:
         leader = cluster.settle()
         cluster.run_for(3.0)
-        assert lists_of(leader) == []
-        assert leader.status.last_index <= 2 + 3, "the founding, and the key of each node"
+        assert (lists_of(leader), leader.journal.newest_list.index) == ([("n1", "n2", "n3")], 2)
+        assert leader.status.last_index <= 3 + 3, "the founding, and the key of each node"
 
 
 def test_an_observer_learns_the_voters_from_the_log():

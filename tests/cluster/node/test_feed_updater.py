@@ -46,7 +46,7 @@ async def test_the_feed_includes_every_applied_entry_when_read():
     service = MemoryNode()
     await service.submissions.submit([command_from_fields("add_instrument", ACME)], wait_s=1.0)
     await service.submissions.submit([command_from_fields("new", order())], wait_s=1.0)
-    assert (service.feed.index, service.feed.sequence("ACME")) == (service.state.index, 2) == (5, 2)
+    assert (service.feed.index, service.feed.sequence("ACME")) == (service.state.index, 2) == (6, 2)
     updates = service.feed.updates_after("ACME", 0)
     assert [(held.update.first_sequence, held.update.sequence) for held in updates] == [(1, 1), (2, 2)]
 
@@ -64,7 +64,7 @@ async def test_the_feed_continues_from_an_installed_snapshot():
     keeper = FeedUpdater(lambda: states[-1], events_kept=10, run=lambda action: action())
     states.append(await state_with_a_bid())
     keeper.restored()
-    assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (5, 2)
+    assert (keeper.feed.index, keeper.feed.sequence("ACME")) == (6, 2)
     assert MarketChannel("l3", "ACME").snapshot(keeper.feed).lists["bids"].values == [(1, 10025, 5)]
 
 

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftbook.cluster.replication.guard import Comparison, Conflict, Mismatch, Verified, log_conflict, log_is_current
+from raftbook.cluster.replication.guard import Conflict, KnownLeader, Mismatch, Verified, log_conflict, log_is_current
 from raftbook.cluster.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND, Journal
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.extras.simulator.world.disk import SimulatedDisk
@@ -26,9 +26,9 @@ def log_of(held: list[tuple[int, bytes]], *, committed: int = 0, base: int = 0) 
     return log
 
 
-def compared(text: str, **state: int) -> Comparison:
+def compared(text: str, **state: int) -> KnownLeader:
     """With a leader that has shown all of this log."""
-    comparison = Comparison(log_of(entries(text), **state), "n2", 9)
+    comparison = KnownLeader(log_of(entries(text), **state), "n2", 9)
     assert isinstance(comparison.review_append((0, 0), 0, entries(text)), Verified)
     return comparison
 
@@ -48,7 +48,7 @@ def test_an_overlapping_append_adds_only_the_new_entries():
 
 
 def test_a_term_conflict_replaces_all_entries_from_that_index_on():
-    comparison = Comparison(log_of(entries("1a 1b 2c 2d"), committed=2), "n2", 3)
+    comparison = KnownLeader(log_of(entries("1a 1b 2c 2d"), committed=2), "n2", 3)
     assert comparison.review_append((1, 1), 2, entries("1b 3-")) == Verified(3, 2, (2, 1), [(NO_OP_COMMAND, 3, 3)])
 
 
@@ -58,12 +58,12 @@ def test_a_heartbeat_confirms_a_log_match_only_up_to_its_previous_index():
 
 @pytest.mark.parametrize("previous", [(6, 2), (5, 3), (900, 3)])
 def test_a_follower_asks_a_new_leader_to_resend_from_its_last_committed_command(previous):
-    comparison = Comparison(log_of(entries("1- 1a 1b 2- 2c 2d"), committed=4), "n2", 3)
+    comparison = KnownLeader(log_of(entries("1- 1a 1b 2- 2c 2d"), committed=4), "n2", 3)
     assert comparison.review_append(previous, 4, ()) == Mismatch(3)
 
 
 def test_a_follower_with_a_compacted_log_asks_for_entries_after_its_commit_index():
-    comparison = Comparison(log_of(entries("1a 1b 2- 2c"), committed=3, base=2), "n2", 3)
+    comparison = KnownLeader(log_of(entries("1a 1b 2- 2c"), committed=3, base=2), "n2", 3)
     assert comparison.review_append((4, 2), 4, ()) == Mismatch(4)
 
 
@@ -84,13 +84,13 @@ def test_an_append_that_overlaps_compacted_entries_is_accepted():
     ],
 )
 def test_an_append_that_contradicts_committed_entries_is_a_conflict(previous, sent, at):
-    comparison = Comparison(log_of(entries("1a 1b 1c 1d"), committed=3, base=2), "n2", 3)
+    comparison = KnownLeader(log_of(entries("1a 1b 1c 1d"), committed=3, base=2), "n2", 3)
     assert comparison.review_append((0, 0), 9, ()) == Verified(0, 0, (4, 1), []), "this heartbeat fits every log"
     assert comparison.review_append(previous, 9, entries(sent)) == Conflict(at)
 
 
 def test_a_snapshot_that_contradicts_committed_entries_is_a_conflict():
-    comparison = Comparison(log_of(entries("1a 1b 1c"), committed=2), "n2", 3)
+    comparison = KnownLeader(log_of(entries("1a 1b 1c"), committed=2), "n2", 3)
     assert comparison.review_snapshot(2, 2) == Conflict(2)
     assert [comparison.review_snapshot(*snapshot) for snapshot in ((1, 1), (2, 1), (3, 1))] == [True, False, False]
 
@@ -110,7 +110,7 @@ def test_a_follower_accepts_only_a_log_that_extends_its_committed_entries(shared
     held, leaders = continued(common, own, b"o"), [*continued(common, other, b"l"), (4, NO_OP_COMMAND)]
     committed = data.draw(st.integers(0, len(held)))
     log = log_of(held, committed=committed, base=data.draw(st.integers(0, max(0, committed - 1))))
-    comparison, index, count = Comparison(log, "n2", 4), len(leaders) - 1, data.draw(st.integers(1, 8))
+    comparison, index, count = KnownLeader(log, "n2", 4), len(leaders) - 1, data.draw(st.integers(1, 8))
     while index < len(leaders):
         sent = leaders[index : index + count]
         review = comparison.review_append((index, leaders[index - 1][0] if index else 0), 0, sent)

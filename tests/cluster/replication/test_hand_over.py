@@ -7,8 +7,8 @@ import pytest
 from raftbook.cluster.replication.elections import LeadershipTransfer, choose_successor
 from raftbook.cluster.replication.network.messages import TermNotice, TimeoutNow, VoteReply, VoteRequest
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.cluster.replication.raft_core import CANDIDATE, FOLLOWER
 from raftbook.cluster.replication.replicator import Progress
+from raftbook.cluster.replication.syncobj import CANDIDATE, FOLLOWER
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
@@ -102,7 +102,7 @@ def losing(kind: type) -> Callable[[str, str, Message], bool]:
 
 
 def voter(match_index: int, *, needs_snapshot: bool = False) -> Progress:
-    return Progress(match_index + 1, match_index, is_voter=True, needs_snapshot=needs_snapshot)
+    return Progress(match_index + 1, match_index, is_trusted=True, needs_snapshot=needs_snapshot)
 
 
 class TestLeadershipTransferRules:
@@ -198,7 +198,7 @@ class TestLeadershipTransfer:
                 node.kill()
                 cluster.run_for(0.5)
                 node.start()
-                cluster.wait(lambda node=node: node.is_voter and len(cluster.network.connected(node.node_id)) > 1)
+                cluster.wait(lambda node=node: node.has_vote and len(cluster.network.connected(node.node_id)) > 1)
                 assert cluster.wait_for_leader().raft.term == term
             assert load.end() > 250
 
@@ -314,7 +314,7 @@ class TestNodesIneligibleForLeadershipTransfer:
             cluster.wait(lambda: wiped.status.durable_index == leader.status.last_index)
             cluster.run_for(0.5)
             assert leader.leads
-            assert not wiped.is_voter
+            assert not wiped.has_vote
             assert not leader.raft.transfer_leadership()
 
     def test_a_hung_follower_is_not_chosen_as_successor(self):
@@ -477,7 +477,7 @@ class TestTimeoutNowMessage:
             follower.wipe()
             follower.start()
             cluster.wait(lambda: follower.raft.leader == leader.node_id)
-            assert not follower.is_voter
+            assert not follower.has_vote
             recorder = Recorder(cluster)
             follower.raft.received(leader.node_id, TimeoutNow(follower.raft.term))
             assert follower.raft._core.role == FOLLOWER

@@ -159,3 +159,11 @@ def test_compaction_retains_as_many_entries_as_the_byte_and_count_limits_allow(
     assert sum(map(len, kept)) <= limit_bytes
     if index > 0:
         assert len(kept) == limit_entries or sum(map(len, kept)) + len(commands[index - 1]) > limit_bytes
+
+
+def test_a_snapshot_of_a_later_term_raises_the_term_and_clears_the_vote():
+    """A node can crash after it has stored a snapshot, but before its log has the term of that snapshot."""
+    journal = Storage().journal
+    journal.record_vote(1, "n2")
+    journal.reset(9, 3, None)
+    assert (journal.term, journal.voted_for) == (3, None)

@@ -136,10 +136,10 @@ class TestLeaderStepDown:
             cluster.wait(lambda: wiped.raft.leader == leader.node_id)
             cluster.wait(lambda: not leader.leads, timeout_s=FALLBACK_S)
             assert cluster.scheduler.now - cut_at < FALLBACK_S + SLACK_S
-            assert not wiped.is_voter
+            assert not wiped.has_vote
             cluster.network.heal_all()
             cluster.settle()
-            assert wiped.is_voter
+            assert wiped.has_vote
 
     def test_snapshot_replies_from_a_recovering_node_do_not_keep_a_leader_in_office(self, monkeypatch):
         monkeypatch.setattr("raftbook.cluster.replication.snapshot_transfer.CHUNK_BYTES", 16)

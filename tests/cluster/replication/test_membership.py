@@ -434,7 +434,7 @@ class TestVoterChangesAcrossLeaderChanges:
     @pytest.mark.interpreted
     def test_changing_voters_before_a_commit_in_the_new_term_would_lose_committed_entries(self, seed, monkeypatch):
         def has_committed_the_list(node: LeaderSide) -> bool:
-            return node._leads and node._core.durable_commit_index >= node._journal.newest_list.index
+            return node._leads and node._journal.durable_commit_index >= node._journal.newest_list.index
 
         monkeypatch.setattr(LeaderSide, "may_propose_voters", property(has_committed_the_list))
         monkeypatch.setattr(Invariants, "_voters_changed", lambda *_: None)

@@ -23,12 +23,11 @@ from raftbook.cluster.replication.network.messages import (
     VoteRequest,
 )
 from raftbook.cluster.replication.ordered_log import RaftSettings
-from raftbook.cluster.replication.raft_core import FOLLOWER
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.storage.snapshot_files import body_digest
 from raftbook.cluster.replication.storage.snapshot_store import SnapshotStore
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
-from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.cluster.replication.syncobj import FOLLOWER, use_clock
 from raftbook.errors import LogConflictError, ProtocolError
 from raftbook.extras.simulator.world.disk import SimulatedDisk
 
@@ -58,11 +57,11 @@ class Member:
         self.log, self.snapshots = Journal(self.wal, recovered), SnapshotStore(self.disk, self.identity)
         self.raft = RaftNode(
             node_id="n1",
-            founders=voters,
+            founders=lambda: voters,
             journal=self.log,
             wal=self.wal,
             snapshots=self.snapshots,
-            is_voter=is_trusted,
+            is_trusted=is_trusted,
             may_found=may_found,
             transport=self,
             replica=self,
@@ -140,8 +139,8 @@ class Member:
         return self.wait()
 
 
-def acknowledgement(term, index, *, is_voter=True):
-    return AppendReply(term, index, index + 1, success=True, is_voter=is_voter)
+def acknowledgement(term, index, *, is_trusted=True):
+    return AppendReply(term, index, index + 1, success=True, is_trusted=is_trusted)
 
 
 def heartbeat(term=2):
@@ -168,6 +167,64 @@ def follower():
 @pytest.fixture
 def leader():
     return Member().lead()
+
+
+class TestRecovery:
+    """n1 has lost its disk. The log of n2 has 3 entries when n1 comes back."""
+
+    @pytest.fixture
+    def member(self):
+        return Member(peers=("n2", "n3", "n4"), is_trusted=False).follow()
+
+    def test_an_entry_of_an_earlier_term_ends_no_recovery(self, member):
+        member.hear("n3", AppendEntries(3, 1, 2, 2, ((2, ENTRY), (2, ENTRY))))
+        member.hear("n3", AppendEntries(3, 3, 2, 4, ((2, ENTRY),)))
+        assert (member.raft.applied_index, member.raft.is_trusted) == (4, False)
+
+    @pytest.mark.parametrize(("leader", "term"), [("n3", 3), ("n2", 3), ("n2", 2)])
+    def test_a_new_leader_term_or_connection_needs_a_later_entry(self, member, leader, term):
+        if term == 2:
+            member.connect("n2")
+        member.hear(leader, AppendEntries(term, 5, term, 5, ()))
+        member.hear(leader, AppendEntries(term, 1, 2, 5, ((2, ENTRY), (2, ENTRY), (term, ENTRY), (term, ENTRY))))
+        assert (member.raft.applied_index, member.raft.is_trusted) == (5, False)
+        member.hear(leader, AppendEntries(term, 5, term, 6, ((term, ENTRY),)))
+        assert member.raft.is_trusted
+
+    def test_a_message_of_another_leader_does_not_lower_the_entry_that_is_needed(self):
+        """n2 sends its 1,000 entries, and has handed over to n4, which the first entries do not name."""
+        member = Member(peers=("n2", "n4"), is_trusted=False)
+        member.hear("n2", AppendEntries(1, 1000, 1, 1000, ()))
+        member.hear("n2", AppendEntries(1, 0, 0, 1000, ((1, NO_OP_COMMAND), (1, ENTRY))))
+        member.hear("n4", AppendEntries(2, 1000, 1, 1000, ((2, NO_OP_COMMAND),)))
+        for index in (2, 3):
+            member.hear("n2", AppendEntries(1, index, 1, 1000, ((1, ENTRY),)))
+        assert (member.raft.applied_index, member.raft.is_trusted) == (4, False)
+
+    def test_a_leader_that_has_sent_only_a_snapshot_ends_no_recovery(self):
+        member = Member(is_trusted=False)
+        member.hear("n2", AppendEntries(2, 0, 0, 9, ()))
+        member.hear("n2", snapshot())
+        member.install()
+        assert (member.raft.applied_index, member.raft.is_trusted) == (9, False)
+
+    def test_without_a_list_of_voters_only_a_founder_ends_a_recovery(self):
+        """At level 1, under a leader of 0.16.0, the configuration of n1 lists only n1."""
+        member = Member(("n1",), is_trusted=False).follow()
+        member.hear("n2", AppendEntries(2, 3, 2, 4, ((2, ENTRY),)))
+        member.wait(10)
+        assert (member.raft.applied_index, member.raft.is_trusted, member.raft.leads) == (4, False, False)
+        member.hear("n2", AppendEntries(2, 4, 2, 5, ((2, encode_voters(VOTERS)),)))
+        assert (member.raft.is_trusted, member.raft.voters) == (True, VOTERS)
+
+
+def test_a_snapshot_that_is_older_than_the_state_is_not_needed():
+    """n4 has joined by a snapshot of entry 9, and leads. Its first append passes the last ones of n2."""
+    member = Member(peers=("n2", "n4")).follow()
+    member.hear("n4", AppendEntries(3, 12, 2, 12, ((3, NO_OP_COMMAND),)))
+    member.hear("n2", AppendEntries(2, 3, 2, 12, ((2, ENTRY),) * 9))
+    assert member.hear("n4", snapshot(index=9, term=3)) == [("n4", acknowledgement(3, 9))]
+    assert member.raft.installation is None
 
 
 class TestCandidate:
@@ -281,11 +338,11 @@ class TestGrantingVotes:
         assert (member.raft.has_founded, member.raft.is_old_copy) == (False, False)
         member.wait()
         assert member.raft.has_founded
-        assert WriteAheadLog.open(member.disk, member.identity)[1].voter is True
+        assert WriteAheadLog.open(member.disk, member.identity)[1].is_trusted is True
         member.raft.reminded(5)
         member.wait()
         assert (member.raft.is_old_copy, member.raft.is_trusted) == (True, False)
-        assert WriteAheadLog.open(member.disk, member.identity)[1].voter is False
+        assert WriteAheadLog.open(member.disk, member.identity)[1].is_trusted is False
 
 
 class TestFollower:
@@ -320,7 +377,7 @@ class TestFollower:
 
     def test_a_follower_accepts_an_unknown_leader_that_has_its_committed_entries(self, follower):
         assert follower.hear("n4", heartbeat(3)) == [("n4", AppendReply(3, 3, 2, False, False))]
-        assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ())) == [("n4", acknowledgement(3, 1, is_voter=False))]
+        assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ())) == [("n4", acknowledgement(3, 1, is_trusted=False))]
         assert follower.raft.leader == "n2"
         assert follower.hear("n4", AppendEntries(3, 1, 2, 2, ((2, ENTRY),))) == [("n4", acknowledgement(3, 2))]
 
@@ -407,7 +464,7 @@ class TestLeader:
     def test_a_leader_commits_on_a_majority_and_then_notifies_its_followers(self, leader):
         assert leader.raft.propose(b"entry") == 2
         assert leader.wait() == to_both(AppendEntries(1, 1, 1, 1, ((1, ENTRY),)))
-        assert leader.hear("n2", acknowledgement(1, 2, is_voter=False)) == []
+        assert leader.hear("n2", acknowledgement(1, 2, is_trusted=False)) == []
         leader.hear("n3", acknowledgement(1, 2))
         assert leader.wait(SETTINGS.notice_wait_s) == to_both(CommitNotice(1, 2))
         leader.raft.show_leadership()
@@ -447,7 +504,7 @@ class TestLeader:
         [
             (acknowledgement(1, 1), True),
             (SnapshotReply(1, 1, 0), True),
-            (acknowledgement(1, 1, is_voter=False), False),
+            (acknowledgement(1, 1, is_trusted=False), False),
             (acknowledgement(0, 1), False),
             (SnapshotReply(0, 1, 0), False),
         ],
@@ -477,6 +534,7 @@ class TestLeader:
     def test_a_leader_with_a_stalled_disk_steps_down_even_in_a_two_node_cluster(self):
         leader = Member(("n1", "n2"), ("n2",)).lead()
         leader.raft.propose(b"entry")
+        leader.wait(syncs=False)
         leader.wait(3, syncs=False)
         assert leader.raft.resignation == "its disk has not written anything for 2 s"
 
@@ -602,7 +660,7 @@ class TestLeaderQuorum:
         leader.wait(TIMEOUT_S)
         leader.raft.propose(b"entry")
         leader.wait(syncs=False)
-        assert (leader.raft._core.commit_index, leader.raft.in_flight) == (1, 1)
+        assert (leader.log.commit_index, leader.raft.in_flight) == (1, 1)
         leader.wait()
         leader.wait(1)
         assert (leader.raft.commit_index, leader.raft.due_at) == (2, inf)
@@ -649,7 +707,7 @@ class TestRoles:
         follower.campaign()
         members = follower, Member().lead(), Member(is_trusted=False), Member(("n2", "n3"))
         assert [one.raft.status().role for one in members] == ["candidate", "leader", "learner", "observer"]
-        assert [one.raft.is_voter for one in members] == [True, True, False, False]
+        assert [one.raft.has_vote for one in members] == [True, True, False, False]
 
     def test_a_candidate_follows_the_winner_of_its_term(self, follower):
         follower.campaign()

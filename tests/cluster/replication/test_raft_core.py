@@ -21,7 +21,8 @@ def test_every_private_pysyncobj_name_in_use_exists():
     assert len(private) > 20
     with SimulatedCluster(seed=1) as cluster:
         core = cluster.nodes["n1"].member.raft._core._core
-        assert [name for name in private if name not in {*vars(core), *vars(SyncObj)}] == []
+        known = {*vars(core), *vars(SyncObj), *SyncObj.__init__.__code__.co_names}
+        assert [name for name in private if name not in known] == []
 
 
 def test_an_unsupported_pysyncobj_version_is_refused(monkeypatch):

@@ -14,8 +14,8 @@ from raftbook.cluster.replication.network.messages import (
 )
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.outbox import Outbox
-from raftbook.cluster.replication.raft_core import CANDIDATE
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
+from raftbook.cluster.replication.syncobj import CANDIDATE
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.extras.simulator.world.settings import ClusterSettings
@@ -360,7 +360,7 @@ class TestReplication:
     def test_a_single_node_commits_an_entry_only_once_it_is_durable(self):
         with make_cluster(member_count=1) as cluster:
             (node,) = cluster.nodes.values()
-            cluster.wait_for_leader()
+            cluster.settle()
             node.stall_disk()
             index = node.propose(b"waits")
             cluster.run_for(1.0)
@@ -384,8 +384,8 @@ class TestReplication:
             index = leader.propose(b"waits")
             term = leader.raft.term
             for peer in peers:
-                leader.raft.received(peer, AppendReply(term - 1, index, index + 1, success=True, is_voter=True))
-                leader.raft.received(peer, AppendReply(term, index + 5, index + 6, success=True, is_voter=True))
+                leader.raft.received(peer, AppendReply(term - 1, index, index + 1, success=True, is_trusted=True))
+                leader.raft.received(peer, AppendReply(term, index + 5, index + 6, success=True, is_trusted=True))
             leader.raft.tick()
             assert leader.status.commit_index == index - 1
 
@@ -410,13 +410,14 @@ class TestReplication:
             peer = cluster.others(leader)[0].node_id
             indexes = [leader.propose(b"%d" % number) for number in range(20)]
             cluster.wait_applied(indexes[-1])
+            cluster.run_for(0.1)
             progress = leader.raft._as_leader._replicator.progress(peer)
             before = (progress.match_index, progress.next_index)
             recorder = Recorder(cluster)
             for match_index in (1, indexes[5], indexes[-1], 1):
-                reply = AppendReply(leader.raft.term, match_index, match_index + 1, success=True, is_voter=True)
+                reply = AppendReply(leader.raft.term, match_index, match_index + 1, success=True, is_trusted=True)
                 leader.raft.received(peer, reply)
-            leader.raft.received(peer, AppendReply(leader.raft.term, 3, 1, success=False, is_voter=True))
+            leader.raft.received(peer, AppendReply(leader.raft.term, 3, 1, success=False, is_trusted=True))
             assert (progress.match_index, progress.next_index) == before
             assert [append for append in recorder.of(AppendEntries) if append.entries] == []
 
@@ -555,7 +556,7 @@ def test_acknowledgements_sent_before_a_follower_reconnected_do_not_count():
         cluster.wait(lambda: all(node.journal.durable_index == index for node in cluster.running))
 
         def commit_index_after_reply_of(follower):
-            reply = AppendReply(leader.raft.term, index, index + 1, success=True, is_voter=True)
+            reply = AppendReply(leader.raft.term, index, index + 1, success=True, is_trusted=True)
             leader.raft.received(follower.node_id, reply)
             leader.raft.tick()
             return leader.raft.commit_index

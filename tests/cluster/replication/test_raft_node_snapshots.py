@@ -81,7 +81,7 @@ class TestCatchUpBySnapshot:
             follower.start()
             cluster.wait(lambda: follower.restored_at == [index])
             cluster.settle()
-            assert follower.is_voter
+            assert follower.has_vote
 
     def test_a_follower_keeps_its_entries_after_the_snapshot_index(self):
         with make_cluster(retain_entries=0) as cluster:
@@ -243,7 +243,7 @@ class TestSnapshotInstallation:
             assert follower.restored_at == [installation.info.index]
             cluster.wait_applied(index)
             cluster.settle()
-            assert follower.is_voter
+            assert follower.has_vote
 
     def test_chunks_resent_during_an_installation_are_not_written_again(self):
         # So long that the connection is there again before it is over.
@@ -392,7 +392,7 @@ class TestNodesWithWipedDisks:
             cluster.run_for(2.0)
             assert leader.leads
             assert leader.status.commit_index == index - 1
-            assert not wiped.is_voter
+            assert not wiped.has_vote
             cluster.network.heal_all()
             cluster.settle()
 
@@ -419,7 +419,7 @@ class TestNodesWithWipedDisks:
             cluster.run_for(2.0)
             assert stale.leads
             assert stale.status.commit_index < index
-            assert not wiped.is_voter
+            assert not wiped.has_vote
             cluster.network.heal_all()
             cluster.settle()
             assert b"of the stale leader" not in [entry for _index, entry in stale.applied]
@@ -438,7 +438,7 @@ class TestNodesWithWipedDisks:
             assert not wiped.leads
             leader.start()
             cluster.settle()
-            assert wiped.is_voter
+            assert wiped.has_vote
 
     def test_a_cluster_of_five_recovers_from_losing_two_disks_at_once(self):
         with make_cluster(member_count=5) as cluster:
@@ -462,49 +462,14 @@ class TestNodesWithWipedDisks:
             cluster.run_for(0.1)
             follower.lose_power()
             follower.start()
-            assert follower.is_voter
+            assert follower.has_vote
 
 
-class TestVotingRightsAndBootstrap:
-    """A learner that hears leader "a" of term 3; its entries up to 10 may be from before the learner's loss."""
-
-    def test_a_recovering_node_regains_its_vote_once_a_newly_proposed_entry_commits(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
-        standing.leader_heard("a", 3, 10)
-        standing.leader_heard("a", 3, 12)
-        assert standing.caught_up_with(10, 3, 3) is None
-        assert standing.caught_up_with(11, 3, 3) == "a"
-
-    def test_a_recovering_node_does_not_regain_its_vote_through_an_entry_of_an_earlier_term(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
-        standing.leader_heard("a", 3, 10)
-        assert standing.caught_up_with(11, 2, 3) is None
-
-    def test_a_recovering_node_must_catch_up_with_the_newest_leader_to_vote(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
-        standing.leader_heard("a", 3, 10)
-        standing.leader_heard("b", 5, 100)
-        assert standing.caught_up_with(60, 5, 5) is None
-        assert standing.caught_up_with(101, 5, 5) == "b"
-
-    def test_a_recovering_node_must_catch_up_again_after_losing_the_leader(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
-        standing.leader_heard("a", 3, 10)
-        standing.leader_lost()
-        assert standing.caught_up_with(11, 3, 3) is None
-        standing.leader_heard("a", 3, 20)
-        assert standing.caught_up_with(20, 3, 3) is None
-        assert standing.caught_up_with(21, 3, 3) == "a"
-
-    def test_a_recovering_node_must_hear_the_leader_of_the_current_term_to_vote(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
-        standing.leader_heard("a", 3, 10)
-        assert standing.caught_up_with(11, 3, 4) is None
-
+class TestBootstrap:
     @pytest.mark.parametrize(("member_count", "fresh_peers"), [(1, 0), (2, 1), (3, 1), (4, 2), (5, 2)])
     def test_a_majority_of_empty_nodes_bootstraps_a_cluster(self, member_count, fresh_peers):
         standing = Standing(
-            tuple(f"p{number}" for number in range(member_count)), is_voter=False, is_empty=True, founding_wait_s=0
+            tuple(f"p{number}" for number in range(member_count)), is_trusted=False, is_empty=True, founding_wait_s=0
         )
         for peer in range(fresh_peers):
             assert not standing.founds_cluster(0.0)
@@ -512,18 +477,18 @@ class TestVotingRightsAndBootstrap:
         assert standing.founds_cluster(0.0)
 
     def test_a_process_pause_does_not_count_towards_the_bootstrap_delay(self):
-        standing = Standing(("a",), is_voter=False, is_empty=True, founding_wait_s=1.0)
+        standing = Standing(("a",), is_trusted=False, is_empty=True, founding_wait_s=1.0)
         assert [standing.founds_cluster(now) for now in (0.0, 0.25, 60.0, 60.25, 60.5)] == [False] * 4 + [True]
 
     def test_a_node_with_log_entries_never_bootstraps_a_cluster(self):
-        standing = Standing(("a", "b", "c"), is_voter=False, is_empty=False, founding_wait_s=0)
+        standing = Standing(("a", "b", "c"), is_trusted=False, is_empty=False, founding_wait_s=0)
         for peer in ("a", "b"):
             standing.greeted(peer, peer_is_fresh=True)
         assert not standing.founds_cluster(0.0)
 
     def test_contact_with_a_leader_or_a_nonempty_peer_prevents_bootstrap(self):
-        for forbid in (lambda s: s.greeted("b", peer_is_fresh=False), lambda s: s.leader_heard("b", 1, 1)):
-            standing = Standing(("a", "b", "c"), is_voter=False, is_empty=True, founding_wait_s=0)
+        for forbid in (lambda s: s.greeted("b", peer_is_fresh=False), Standing.leader_heard):
+            standing = Standing(("a", "b", "c"), is_trusted=False, is_empty=True, founding_wait_s=0)
             standing.greeted("a", peer_is_fresh=True)
             forbid(standing)
             assert not standing.founds_cluster(0.0)

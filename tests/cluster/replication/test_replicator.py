@@ -23,8 +23,8 @@ class Leader:
         self.sent: list[tuple[int, int]] = []
         self.now = 0.0
         self.is_connected = True
-        self.replicator = Replicator(self.journal, self._send, SETTINGS)
-        self.replicator.voters = ("n1", "n2", "n3")
+        self.voters = ("n1", "n2", "n3")
+        self.replicator = Replicator(self.journal, lambda: self.voters, self._send, SETTINGS)
         self.replicator.lead(1, ("n2", "n3"), 1)
         for _ in range(entry_count):
             self.add()
@@ -64,7 +64,7 @@ def test_what_a_follower_acknowledged_during_its_recovery_counts_only_once_it_re
     leader = Leader()
     leader.wal.write_batch(batch := leader.wal.take_batch())
     leader.wal.mark_durable(batch)
-    leader.replicator.answered("n2", AppendReply(1, 10, 11, success=True, is_voter=False))
+    leader.replicator.answered("n2", AppendReply(1, 10, 11, success=True, is_trusted=False))
     assert leader.replicator.countable_match("n2") == 0
     leader.acknowledge(4)  # The answer to an old probe.
     assert leader.replicator.countable_match("n2") == 4
@@ -126,8 +126,7 @@ def test_a_follower_resumed_during_a_probe_gets_entries_again(leader):
 def test_followers_at_the_same_index_share_one_append_message():
     sent = []
     leader = Leader(0)
-    replicator = Replicator(leader.journal, lambda peer, append: sent.append((peer, append)) is None, SETTINGS)
-    replicator.voters = ("n1", "n2", "n3")
+    replicator = Replicator(leader.journal, lambda: leader.voters, lambda *both: sent.append(both) is None, SETTINGS)
     replicator.lead(1, ("n2", "n3"), 1)
     for peer in ("n2", "n3"):
         replicator.replicate(peer, 0, 0.0)
@@ -152,7 +151,7 @@ class TestObservers:
     @pytest.fixture
     def leader(self):
         leader = Leader(entry_count=30)
-        leader.replicator.voters = ("n1", "n3")
+        leader.voters = ("n1", "n3")
         leader.replicator.connected("n2")
         assert leader.replicate(commit_index=20) == [(30, 0)], (
             "the first append tells the end of the log (see Standing)"
@@ -179,7 +178,7 @@ class TestObservers:
     def test_a_promoted_observer_gets_uncommitted_entries_immediately(self, leader):
         leader.replicate(commit_index=2, after_s=0)
         leader.acknowledge(2)
-        leader.replicator.voters = ("n1", "n2", "n3")
+        leader.voters = ("n1", "n2", "n3")
         assert sum(count for _, count in leader.replicate(commit_index=2, after_s=0)) > 20
 
     def test_a_demoted_voter_gets_only_committed_entries(self):
@@ -188,7 +187,7 @@ class TestObservers:
         leader.acknowledge(2)
         leader.replicate()
         leader.add()
-        leader.replicator.voters = ("n1", "n3")
+        leader.voters = ("n1", "n3")
         leader.acknowledge(10)
         assert leader.replicate(commit_index=10) == [(10, 0)]
         assert leader.replicate(commit_index=11) == [(10, 1)]
@@ -224,7 +223,7 @@ def test_the_leader_sends_a_new_probe_only_when_the_follower_rejects_the_latest_
     leader.replicate()
     assert not leader.refuse(10, 3)
     assert leader.refuse(14, 13)
-    assert leader.replicator.progress("n2") == Progress(13, 10, is_voter=True, voter_match_index=10)
+    assert leader.replicator.progress("n2") == Progress(13, 10, is_trusted=True, trusted_match_index=10)
     assert not leader.refuse(14, 11)
     assert leader.refuse(12, 3)
     assert leader.replicate(after_s=0) == [(10, 2)]
@@ -235,7 +234,7 @@ def test_a_leader_keeps_probing_a_follower_after_a_stale_ack_or_an_ack_beyond_it
     leader.replicator.connected("n2")
     assert not leader.acknowledge(11)
     leader.acknowledge(9)
-    assert leader.replicator.progress("n2") == Progress(11, 9, is_voter=True, voter_match_index=9)
+    assert leader.replicator.progress("n2") == Progress(11, 9, is_trusted=True, trusted_match_index=9)
 
 
 def test_a_follower_needs_a_snapshot_exactly_if_its_next_entry_is_compacted(leader):

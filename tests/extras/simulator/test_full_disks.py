@@ -134,7 +134,7 @@ def test_a_leader_with_a_full_disk_keeps_leading_if_the_only_node_with_space_is_
         cluster.wait(lambda: learner.node_id in leader.member.heard and hears_that_full(leader, full))
         term = leader.raft.term
         cluster.run_for(5.0)
-        assert not learner.is_voter, "it becomes one by an entry, for which there is no space"
+        assert not learner.has_vote, "it becomes one by an entry, for which there is no space"
         assert (leader.leads, leader.raft.term) == (True, term)
         empty(cluster, full, leader)
         cluster.settle()

@@ -20,12 +20,12 @@ _read_journal = Journal.__init__
 
 def _without_vote(journal, *read):
     _read_journal(journal, *read)
-    journal.voted_for = None
+    journal._wal._state.voted_for = None
 
 
 def _with_an_earlier_term(journal, *read):
     _read_journal(journal, *read)
-    journal.term -= 1
+    journal._wal._state.term -= 1
 
 
 def _killed_while_entries_wait(cluster):
@@ -142,7 +142,7 @@ def apply_something_else(cluster):
 
 
 def flip_a_digest(cluster):
-    cluster.checks.digests[2] = b"another"
+    cluster.checks.digests[3] = b"another"
 
 
 def change_a_state(cluster):
@@ -173,7 +173,7 @@ def tell_of_no_submission(cluster):
         ),
         (lead_together, "n9 and n. both lead term"),
         (apply_something_else, "another entry at"),
-        (flip_a_digest, "the nodes had another digest at 2 than the log gives"),
+        (flip_a_digest, "the nodes had another digest at 3 than the log gives"),
         (change_a_state, "n2 has another state than the log gives"),
         (tell_another_index, "a client was told something else than the log says"),
         (tell_of_no_submission, "a client was told something else than the log says"),

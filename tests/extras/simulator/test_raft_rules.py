@@ -2,7 +2,13 @@
 
 import pytest
 
-from raftbook.cluster.replication.network.messages import AppendEntries, CommitNotice, VoteReply, VoteRequest
+from raftbook.cluster.replication.network.messages import (
+    AppendEntries,
+    AppendReply,
+    CommitNotice,
+    VoteReply,
+    VoteRequest,
+)
 from raftbook.extras.simulator.reader import TIMEOUT_S, Reader
 from raftbook.extras.simulator.remedies import REMEDIES, without
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
@@ -47,7 +53,7 @@ class Steps:
     def votes_twice(self):
         self.votes_for_other(self.end)
         self.rules.check(self.follower)
-        self.log.voted_for = self.leader.node_id
+        self.log._wal._state.voted_for = self.leader.node_id
 
     def sends_a_vote_without_noting_it(self):
         self.rules.sends(self.follower, self.other.node_id, VoteReply(self.term, granted=True, pre_vote=False))
@@ -81,9 +87,24 @@ class Steps:
         self.log.delete_from_offset(self.end)
 
     def truncates_what_is_committed(self):
-        self.hears_append(self.end - 1, (self.term + 1, b"\x00new"))
+        self.rules._leaders[self.term + 1] = self.leader.node_id
+        self.hears(
+            self.leader, AppendEntries(self.term + 1, self.end - 1, self.term, 0, ((self.term + 1, b"\x00new"),))
+        )
         self.log.delete_from_offset(self.end)
         self.log.add(b"\x00new", self.end, self.term + 1)
+
+    def recovers_by_an_old_entry(self):
+        self.follower.raft.distrust()
+        self.rules.started(self.follower)
+        self.follower.raft._as_voter.review_standing(self.leader.node_id)
+
+    def acknowledges_too_soon(self):
+        self.rules.sends(self.follower, self.leader.node_id, AppendReply(self.term, self.end + 1, 0, True, True))
+
+    def votes_without_what_it_helped_to_commit(self):
+        self.rules._helped_up_to[self.follower.node_id] = self.end + 1
+        self.rules.sends(self.follower, self.leader.node_id, AppendReply(self.term, self.end, 0, True, True))
 
     def truncates_as_the_leader(self):
         self.leader.journal.delete_from_offset(self.end)
@@ -112,6 +133,9 @@ class Steps:
         (Steps.truncates_without_a_conflict, "conflicts with nothing"),
         (Steps.truncates_what_is_committed, "removes the committed entry"),
         (Steps.truncates_as_the_leader, "leads, and removes its entry"),
+        (Steps.recovers_by_an_old_entry, "by an entry from before its return"),
+        (Steps.acknowledges_too_soon, "which is not on its disk"),
+        (Steps.votes_without_what_it_helped_to_commit, "though it has lost entry"),
         (Steps.commits_untold, "which no leader has told it"),
         (Steps.commits_alone, "commits entry ., which only"),
     ],

@@ -109,7 +109,7 @@ async def test_bytes_of_incoming_bodies_are_limited_per_address_and_in_total():
 
 
 async def test_an_ignored_body_counts_toward_the_budget_until_its_request_is_answered():
-    waits = b"GET /v1/instruments?at_least=4&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n"
+    waits = b"GET /v1/instruments?at_least=5&wait_s=20 HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9\r\n\r\n"
     async with serving(**LIMITS) as (server, address), Clients(server, address) as clients:
         reader, _ = await clients.begin("127.0.0.2", waits + b"{}".ljust(9), held_bytes=9)
         added = json.dumps(ACME).encode()

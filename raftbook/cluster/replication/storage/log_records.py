@@ -19,6 +19,9 @@ A record (little-endian) is
 `synced` distinguishes corruption from a torn tail. A crash may lose or tear anything written after the last sync, and
 may leave intact records after a hole. But if an intact record says that the broken bytes had been synced, a crash
 cannot explain them.
+
+Nothing says so of the last batch, which may yet have been synced and acknowledged. There, a record that one flipped
+bit has broken is repaired (`flipped_bit`). That is right even if a crash has torn off just that bit.
 """
 
 import struct
@@ -40,6 +43,12 @@ HEADER_BYTES: Final = _CRC.size + _HEADER.size
 MAX_BODY_BYTES: Final = 1 << 30
 MAX_INTEGER: Final = 2**63 - 1
 
+_POLYNOMIAL: Final = 0x82F63B78
+"""That of CRC32C, with its bits in reverse order."""
+_LENGTH_AT: Final = _MAGIC_AT + 2
+_HOLE: Final = bytes(32)
+"""A write that is torn leaves zeros. A record's header never has as many in a row."""
+
 
 class RecordKind(IntEnum):
     """The types of records. The numbers are part of the stored format."""
@@ -52,8 +61,8 @@ class RecordKind(IntEnum):
     """Removes every entry from `index` on."""
     VOTE = 4
     """The node's current `term`. The body is the node that it voted for, or empty if it has not voted."""
-    VOTER = 5
-    """Whether the node takes part in elections: the body is 1 if it does, and 0 if not."""
+    TRUST = 5
+    """Whether the disk is trusted, so that the node may vote: the body is 1 if it is, and 0 if not."""
     COMPACT = 6
     """A snapshot covers everything up to `index`, whose entry has `term`."""
     RESET = 7
@@ -82,6 +91,43 @@ def encode_record(record: Record, previous_crc: int, offset: int, synced: int) -
     return _CRC.pack(crc) + rest, crc
 
 
+def flipped_bit(data: bytes, offset: int) -> int | None:
+    """Returns the position of the one bit in `data` that breaks the checksum of the record at `offset`, or None.
+
+    Some bit fits the checksum of any broken record by chance: once in 500, if it has a megabyte. So a record with a
+    hole counts as torn. The chance of a wrong repair is then below one in ten million torn writes. O(bits).
+    """
+    if offset + HEADER_BYTES > len(data):
+        return None
+    (stored,), (length,) = _CRC.unpack_from(data, offset), _CRC.unpack_from(data, offset + _LENGTH_AT)
+    start, body = offset + _CRC.size, offset + HEADER_BYTES
+    for bit in range(32):
+        # A flipped bit of the length moves the end of the record, so the checksum alone cannot find it.
+        other = length ^ 1 << bit
+        if body + other <= len(data):
+            before, after = data[start : offset + _LENGTH_AT], data[offset + _LENGTH_AT + 4 : body + other]
+            if google_crc32c.value(before + _CRC.pack(other) + after) == stored:
+                return 8 * (offset + _LENGTH_AT) + bit
+    end = body + length
+    if end > len(data) or _HOLE in data[offset:end]:
+        return None
+    difference: int = google_crc32c.value(data[start:end]) ^ stored
+    if difference.bit_count() == 1:
+        return 8 * offset + difference.bit_length() - 1
+    # A CRC is linear. So the effect of a bit depends only on its distance from the end.
+    effect = 1
+    for position in range(8 * end - 1, 8 * start - 1, -1):
+        effect = effect >> 1 ^ (_POLYNOMIAL if effect & 1 else 0)
+        if effect == difference:
+            return position
+    return None
+
+
+def with_bit_flipped(data: bytes, position: int) -> bytes:
+    at = position // 8
+    return data[:at] + bytes([data[at] ^ 1 << position % 8]) + data[at + 1 :]
+
+
 class SegmentReader:
     """Iterates over the whole records of one segment's bytes, in order, and stops at the first broken one.
 
@@ -90,10 +136,13 @@ class SegmentReader:
     - `end`, `crc` and `count` are the end offset, the last CRC and the number of the intact records.
     - `vouched_end` is the highest offset that any record reports as synced.
     - `content_end` and `content_crc` are like `end` and `crc`, but leave out empty MARKs at the end.
+    - `repaired_bit` is the position of the bit that it has repaired in `data`, which it does only with `is_last`.
     """
 
-    def __init__(self, data: bytes, previous_crc: int | None) -> None:
-        self._data = data
+    def __init__(self, data: bytes, previous_crc: int | None, *, is_last: bool = False) -> None:
+        self._is_last = is_last
+        self.data = data
+        self.repaired_bit: int | None = None
         self.count = 0
         self.end = 0
         self.vouched_end = 0
@@ -102,7 +151,15 @@ class SegmentReader:
         self.crc = previous_crc
 
     def __iter__(self) -> Iterator[Record]:
-        data, crc, offset, size = self._data, self.crc, 0, len(self._data)
+        yield from self._whole_records()
+        if self._is_last and self.contradiction() is None:
+            self.repaired_bit = flipped_bit(self.data, self.end)
+            if self.repaired_bit is not None:
+                self.data = with_bit_flipped(self.data, self.repaired_bit)
+                yield from self._whole_records()
+
+    def _whole_records(self) -> Iterator[Record]:
+        data, crc, offset, size = self.data, self.crc, self.end, len(self.data)
         unpack, kinds, checksum = _HEADER.unpack_from, _KINDS, google_crc32c.value
         while offset + HEADER_BYTES <= size:
             magic, kind, length, previous, at, synced, index, term = unpack(data, offset + _CRC.size)
@@ -128,7 +185,7 @@ class SegmentReader:
 
         Such a record proves corruption. Without one, the bytes after `end` are a torn tail. O(bytes after `end`).
         """
-        data, broken_at = self._data, self.end
+        data, broken_at = self.data, self.end
         magic_at = data.find(MAGIC, broken_at + _MAGIC_AT)
         while magic_at >= 0:
             offset = magic_at - _MAGIC_AT
@@ -166,7 +223,7 @@ class LogState:
 
     term: int = 0
     voted_for: str | None = None
-    voter: bool = False
+    is_trusted: bool = False
     base_index: int = 0
     base_term: int = 0
     last_index: int = 0
@@ -228,8 +285,8 @@ class LogState:
             self.commit_index = min(self.commit_index, self.last_index)
         elif kind is RecordKind.VOTE:
             self.term, self.voted_for = term, decode_vote(body)
-        elif kind is RecordKind.VOTER:
-            self.voter = body == b"\x01"
+        elif kind is RecordKind.TRUST:
+            self.is_trusted = body == b"\x01"
         elif kind is RecordKind.COMPACT:
             self.base_index, self.base_term = index, term
             self.term_starts = [start for start in self.term_starts if start.first_index > index]

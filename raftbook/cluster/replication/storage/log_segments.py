@@ -16,6 +16,7 @@ from raftbook.cluster.replication.storage.log_records import (
     SegmentReader,
     TermStart,
     encode_record,
+    with_bit_flipped,
 )
 from raftbook.errors import DamagedLogError, DataFolderError
 
@@ -37,14 +38,14 @@ class RecoveredLog:
     """The contents of a log at the time it was opened.
 
     `base_index`, `base_term`: the last entry that a snapshot covers, 0 and 0 in a new log. `entries` are (index,
-    term, command), consecutive from base_index + 1. A new log has term 0, no vote, and is no voter.
+    term, command), consecutive from base_index + 1. A new log has term 0, no vote, and is not trusted.
 
     The node knew that the log is committed up to `commit_index`. `binding` is empty if it knew no id of its cluster.
     """
 
     term: int
     voted_for: str | None
-    voter: bool
+    is_trusted: bool
     base_index: int
     base_term: int
     entries: list[tuple[int, int, bytes]]
@@ -53,7 +54,7 @@ class RecoveredLog:
 
     @classmethod
     def of(cls, state: LogState, entries: list[tuple[int, int, bytes]]) -> RecoveredLog:
-        ballot = (state.term, state.voted_for, state.voter)
+        ballot = (state.term, state.voted_for, state.is_trusted)
         return cls(*ballot, state.base_index, state.base_term, entries, state.commit_index, state.binding)
 
 
@@ -82,6 +83,8 @@ class LogImage:
     """Whether some segment may hold entries that were truncated since."""
     zeros_end: int = 0
     """The offset at which the preallocated zeros of the current segment end."""
+    repaired_bit: int | None = None
+    """The position of a bit of the current segment that is flipped on disk, and was repaired while reading."""
 
     def apply(self, record: Record) -> None:
         self.state.apply(record)
@@ -124,6 +127,8 @@ def rewrite_segment(disk: Disk, image: LogImage) -> None:
     """Replaces the current segment by a durable copy of its whole records. O(bytes)."""
     name = segment_name(image.number)
     data = disk.read(name, 0, image.size_bytes)
+    if image.repaired_bit is not None and image.repaired_bit < 8 * len(data):
+        data = with_bit_flipped(data, image.repaired_bit)
     replace_file(disk, name, data, temporary=TEMPORARY_NAME, may_use_reserve=True)
     image.is_vouched_for = True
 
@@ -167,7 +172,7 @@ class _SegmentHeader(NamedTuple):
 
 def _encode_header(header: _SegmentHeader) -> bytes:
     state = header.state
-    fields = [state.term, state.voted_for, state.voter, state.base_index, state.base_term, state.last_index]
+    fields = [state.term, state.voted_for, state.is_trusted, state.base_index, state.base_term, state.last_index]
     return cbor2.dumps([*header[:5], fields, [list(start) for start in state.term_starts]])
 
 
@@ -179,14 +184,14 @@ def _decode_header(body: bytes) -> _SegmentHeader:
     if fields[0] != FORMAT_VERSION:
         raise _VersionError(fields[0])
     _, cluster, node_id, number, starts_anew, state, term_starts = fields
-    term, voted_for, voter, base_index, base_term, last_index = state
+    term, voted_for, is_trusted, base_index, base_term, last_index = state
     numbers = [number, term, base_index, base_term, last_index, *[value for start in term_starts for value in start]]
     names = [cluster, node_id] if voted_for is None else [cluster, node_id, voted_for]
-    by_type = [(int, numbers), (str, names), (bool, [starts_anew, voter])]
+    by_type = [(int, numbers), (str, names), (bool, [starts_anew, is_trusted])]
     if not all(type(value) is wanted for wanted, values in by_type for value in values):
         raise ValueError("a field has the wrong type")
     starts = [TermStart(index, start_term) for index, start_term in term_starts]
-    log_state = LogState(term, voted_for, voter, base_index, base_term, last_index, starts)
+    log_state = LogState(term, voted_for, is_trusted, base_index, base_term, last_index, starts)
     return _SegmentHeader(FORMAT_VERSION, cluster, node_id, number, starts_anew, log_state)
 
 
@@ -280,7 +285,7 @@ class InspectedLog:
         """Adds the records of one segment. Returns False if it is damaged, and reading must stop."""
         self._name = segment_name(number)
         data = self._disk.read(self._name)
-        reader = SegmentReader(data, None if self.image is None else self.image.crc)
+        reader = SegmentReader(data, None if self.image is None else self.image.crc, is_last=is_last)
         try:
             self._take_records(reader, number)
             self._check_end(reader, data, is_last=is_last)
@@ -293,6 +298,7 @@ class InspectedLog:
         assert self.image is not None
         assert reader.crc is not None
         self.image.size_bytes, self.image.crc = reader.end, reader.crc
+        self.image.repaired_bit = reader.repaired_bit
         self.image.is_vouched_for = reader.content_end <= reader.vouched_end
         if is_last and self.image.is_vouched_for:
             # Drop the empty MARK records at the end, so that new records overwrite them. These MARKs may never have

@@ -6,7 +6,7 @@ The log is a chain of records (log_records.py has their bytes) in segments `log-
 | what stands in a segment | when |
 |---|---|
 | SEGMENT: version, cluster, node, number, `starts_anew`, LogState so far | first; synced under another name |
-| ENTRY, TRUNCATE, VOTE, VOTER, RESET | batch after batch, one `fdatasync` each |
+| ENTRY, TRUNCATE, VOTE, TRUST, RESET | batch after batch, one `fdatasync` each |
 | MARK, empty | after a synced batch, unless the next one follows at once; itself synced with the next batch |
 | MARK with commit index and binding | after SEGMENT, and in a batch if they have changed |
 | COMPACT | before segments that a snapshot covers are removed |
@@ -20,20 +20,23 @@ the chain of checksums must be unbroken. Then:
 
 - a broken record in the last segment is where a crash tore the tail, or zeros begin; the log is cut there ...
 - ... unless a whole record after it says that the place was durable: DamagedLogError;
+- ... or unless one flipped bit explains it: that bit is repaired, and the segment is written again;
 - anything broken in an earlier segment, or in a header, is damage, since both were synced before they were relied on;
 - missing segments are no damage if a COMPACT or RESET that follows covers all they held.
 
 Two kinds of damage look like a torn tail, since no intact record contradicts them: someone has cut off the end of the
-last segment, or the very last batch is damaged and no MARK follows it. A loss of power can lose that MARK, and
-`write_unmarked` omits it until `mark` is called.
+last segment, or several bits of the very last batch are damaged and no MARK follows it. A loss of power can lose that
+MARK, and `write_unmarked` omits it until `mark` is called.
 
-**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
+**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_trust`, `record_commit`, `bind`,
 `reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `write_unmarked`, `mark`,
 `write_zeros`, `compact`, `finish`) blocks; one call at a time, on any thread. A StorageError on the worker side ends
 the process: after a failed sync nothing is known about the file.
 """
 
 from typing import Final, NamedTuple
+
+from structlog import get_logger
 
 from raftbook.cluster.replication.storage.disk import Disk, discard
 from raftbook.cluster.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_vote
@@ -140,6 +143,9 @@ class WriteAheadLog:
             for name in stale:
                 disk.remove(name)
             name = segment_name(image.number)
+            if image.repaired_bit is not None:
+                fix = "a crash may have torn it; if this happens again, test the disk and the memory"
+                get_logger().warning("one bit at the end of the log was repaired", path=disk.path(name), fix=fix)
             if not image.is_vouched_for:
                 # The last process died between a write and the end of its sync. If that sync failed, the page cache may
                 # show bytes that will never reach the disk, and another sync would not report it. So copy them.
@@ -159,6 +165,15 @@ class WriteAheadLog:
         return cls(disk, identity, image, segment_size_bytes), RecoveredLog.of(image.state, entries)
 
     # Methods for the event loop. They queue records, and do no I/O.
+
+    @property
+    def term(self) -> int:
+        """The node's current term. It is never below the term of an entry, or of the snapshot that `reset` names."""
+        return self._state.term
+
+    @property
+    def voted_for(self) -> str | None:
+        return self._state.voted_for
 
     @property
     def last_index(self) -> int:
@@ -185,9 +200,9 @@ class WriteAheadLog:
         """Queues the node's term and vote. The term must never fall, and a vote must not change within a term."""
         self._add(Record(RecordKind.VOTE, 0, term, encode_vote(voted_for)))
 
-    def record_voter(self, voter: bool) -> None:
-        """Queues a record of whether the node may take part in elections."""
-        self._add(Record(RecordKind.VOTER, 0, 0, b"\x01" if voter else b"\x00"))
+    def record_trust(self, is_trusted: bool) -> None:
+        """Queues a record of whether this disk has all that the node ever promised, so that the node may vote."""
+        self._add(Record(RecordKind.TRUST, 0, 0, b"\x01" if is_trusted else b"\x00"))
 
     def record_commit(self) -> None:
         """Queues `commit_index` if it has risen, even if no other record is waiting."""

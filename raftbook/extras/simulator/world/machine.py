@@ -119,13 +119,13 @@ class Machine(ABC):
         return self.is_running and self.raft.leads
 
     @property
-    def is_voter(self) -> bool:
-        return self.raft.is_voter
+    def has_vote(self) -> bool:
+        return self.raft.has_vote
 
     @property
     def has_kept_its_vote(self) -> bool:
         """Whether the node started as a voter, and has not been found to run from an old copy of its data."""
-        return self._folder.is_voter and not self.raft.is_old_copy
+        return self._folder.is_trusted and not self.raft.is_old_copy
 
     @property
     def is_durably_trusted(self) -> bool:

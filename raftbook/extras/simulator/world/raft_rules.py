@@ -13,12 +13,17 @@ and call none of the code under test. They take O(1) for each message and each e
   A leader removes none.
 - **Commits**: a leader commits an entry of its own term that a majority has acknowledged. A follower commits no more
   than a leader has told it. All nodes commit the same entries.
+- **Recovery**: a node regains its vote only by an entry that was proposed after its start. It neither votes nor
+  acknowledges as a trusted node while it lacks an entry that one of its disks has helped to commit.
+
+The explorer of consensus (tests/cluster/explorer) uses these rules too.
 """
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.network.messages import (
     AppendEntries,
     AppendReply,
@@ -45,6 +50,9 @@ class _Process:
     """The state of a process at the last check, and the messages that justify its next steps."""
 
     ballot: tuple[int, str | None]
+    is_trusted: bool
+    older_entries: int
+    """The number of entries that had been proposed when the process started."""
     commit_index: int = 0
     end: _End = field(default=_End(0, 0))
     terms: dict[int, int | None] = field(default_factory=dict)
@@ -70,13 +78,19 @@ class RaftRules:
         self._sent_votes: dict[tuple[SimulatedDisk, int], str] = {}
         self._entries: dict[tuple[int, int | None], tuple[int | None, bytes]] = {}
         """Maps each entry's (index, term) to (the previous entry's term, the entry's command)."""
+        self._ages: dict[tuple[int, int | None], int] = {}
+        """Maps each entry's (index, term) to the number of entries that were proposed before it."""
+        self._helped_up_to: dict[str, int] = {}
+        """The highest index that was committed with each node's acknowledgement."""
         self._committed: dict[int, int | None] = {}
         """The term of each committed entry, by index."""
         self._committed_in: dict[int, int] = {}
         """The highest index that the leader of each term has committed."""
 
     def started(self, node: Machine) -> None:
-        self._processes[node] = _Process((node.journal.term, node.journal.voted_for))
+        self._processes[node] = _Process(
+            (node.journal.term, node.journal.voted_for), node.raft.is_trusted, len(self._ages)
+        )
         self.log_replaced(node)
 
     def log_replaced(self, node: Machine) -> None:
@@ -95,7 +109,9 @@ class RaftRules:
             process.heard_commit_index = max(process.heard_commit_index, message.commit_index)
         elif type(message) is SnapshotChunk:
             process.heard_commit_index = max(process.heard_commit_index, message.index)
-        elif type(message) is AppendReply and message.term == process.led_term and message.success and message.is_voter:
+        elif (
+            type(message) is AppendReply and message.term == process.led_term and message.success and message.is_trusted
+        ):
             process.acknowledged[peer] = max(process.acknowledged.get(peer, 0), message.match_index)
         elif type(message) is VoteReply and message.granted:
             if not message.pre_vote and message.term == process.ballot[0]:
@@ -114,12 +130,17 @@ class RaftRules:
             self.check(node)
             require(message.term == process.led_term, f"{name} acts as the leader of term {message.term}, but is not")
             require(message.commit_index <= process.commit_index, f"{name} announces more than it has committed")
+        elif type(message) is AppendReply and message.success and message.is_trusted:
+            is_durable = message.match_index <= node.journal.durable_index or message.term < node.journal.term
+            require(is_durable, f"{name} acknowledges entry {message.match_index}, which is not on its disk")
+            self._check_nothing_is_lost(node)
         elif type(message) is VoteRequest:
             self.check(node)
             end = process.end if message.pre_vote else process.campaigns.get(message.term)
             require(end == (message.last_term, message.last_index), f"{name} sends {message}, but its log has {end}")
         elif type(message) is VoteReply and message.granted:
             self.check(node)
+            self._check_nothing_is_lost(node)
             if message.pre_vote:
                 _check_candidate(name, process, message.term, peer)
                 return
@@ -138,6 +159,15 @@ class RaftRules:
             self._check_log(node, process)
         if (commit_index := max(journal.commit_index, node.raft.commit_index)) > process.commit_index:
             self._check_commit(node, process, commit_index)
+        was_trusted, process.is_trusted = process.is_trusted, node.raft.is_trusted
+        if process.is_trusted and not was_trusted and not node.raft.has_founded:
+            age = self._ages.get((journal.commit_index, journal.term_at(journal.commit_index)), -1)
+            require(age >= process.older_entries, f"{node.node_id} regains its vote by an entry from before its return")
+
+    def _check_nothing_is_lost(self, node: Machine) -> None:
+        """An empty founder may take its cluster for a new one. Only other empty nodes can then get its vote."""
+        index = self._helped_up_to.get(node.node_id, 0)
+        require(not 0 < node.journal.last_index < index, f"{node.node_id} votes, though it has lost entry {index}")
 
     def _check_ballot(self, node: Machine, process: _Process) -> None:
         name, (old_term, old_vote) = node.node_id, process.ballot
@@ -158,7 +188,8 @@ class RaftRules:
 
     def _check_election(self, node: Machine, process: _Process) -> None:
         name, term, journal = node.node_id, process.ballot[0], node.journal
-        process.led_term, self._leaders[term] = term, name
+        process.led_term, first = term, self._leaders.setdefault(term, name)
+        require(first == name, f"{first} and {name} both lead term {term}")
         is_elected = self._is_majority(node, process.supporters)
         require(is_elected, f"{name} leads term {term} with only the votes of {sorted(process.supporters)}")
         index = max((index for earlier, index in self._committed_in.items() if earlier < term), default=0)
@@ -190,6 +221,7 @@ class RaftRules:
         for index in range(after + 1, journal.last_index + 1):
             term = process.terms[index] = journal.term_at(index)
             entry = journal.term_at(index - 1), journal.command_at(index)
+            self._ages.setdefault((index, term), len(self._ages))
             is_same = self._entries.setdefault((index, term), entry) == entry
             require(is_same, f"{node.node_id} has entry {index} of term {term}, but another log differs up to there")
         process.end = _End(journal.last_term, journal.last_index)
@@ -205,6 +237,7 @@ class RaftRules:
             is_own = node.journal.term_at(index) == term or self._is_majority(node, [name])
             require(is_own, f"{name} commits entry {index} of an earlier term by counting its copies")
             self._committed_in[term] = index
+            self._helped_up_to.update(dict.fromkeys(holders, index))
         self._note_commit(node, process, index)
 
     def _note_commit(self, node: Machine, process: _Process, commit_index: int) -> None:
@@ -216,6 +249,18 @@ class RaftRules:
     def _is_majority(self, node: Machine, names: Collection[str]) -> bool:
         voters = node.journal.newest_list.voters or self._founders
         return 2 * sum(voter in names for voter in voters) > len(voters)
+
+
+def check_reopened(name: str, before: Journal, now: Journal, durable_ballot: tuple[int, str | None]) -> None:
+    """Checks that a restart finds the entries, the term and the vote that the last process knew to be on its disk."""
+    index = before.durable_index
+    require(now.last_index >= index, f"{name} forgot what was on its disk: entries {now.last_index + 1} to {index}")
+    same = now.term_at(index) in (None, before.term_at(index)) or index <= now.base_index
+    require(same, f"{name} finds another entry {index} on its disk than it wrote")
+    # A pending write may have reached the disk, with a later term or a new vote.
+    term, vote = durable_ballot
+    kept = now.term > term or (now.term == term and vote in (None, now.voted_for))
+    require(kept, f"{name} forgot term {term} and its vote for {vote}: it finds {now.term} and {now.voted_for}")
 
 
 def _check_candidate(name: str, process: _Process, term: int, candidate: str) -> None:

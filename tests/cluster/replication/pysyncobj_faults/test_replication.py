@@ -92,7 +92,7 @@ class TestStaleAcknowledgements:
             index = leader.propose(b"order")
             cluster.run_for(0.05)
             for follower in followers:
-                stale = AppendReply(leader.raft.term - 1, index, index + 1, success=True, is_voter=True)
+                stale = AppendReply(leader.raft.term - 1, index, index + 1, success=True, is_trusted=True)
                 leader.raft.received(follower.node_id, stale)
             leader.raft.tick()
             assert leader.leads

@@ -49,7 +49,7 @@ class TestPickle:
             assert follower.status.last_index == index
             leader.kill()
             cluster.others(leader, follower)[0].kill()
-            follower.raft._core.commit(index)
+            follower.journal.committed(index)
             cluster.checks.needs_durability = False
             cluster.run_for(0.5)
             assert follower.raft.applied_index == index

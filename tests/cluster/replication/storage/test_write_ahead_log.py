@@ -6,7 +6,14 @@ import cbor2
 import pytest
 
 from raftbook.cluster.replication.storage.disk import FileDisk
-from raftbook.cluster.replication.storage.log_records import HEADER_BYTES, LogState, Record, RecordKind, encode_record
+from raftbook.cluster.replication.storage.log_records import (
+    HEADER_BYTES,
+    LogState,
+    Record,
+    RecordKind,
+    encode_record,
+    with_bit_flipped,
+)
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, RecoveredLog, WriteAheadLog, inspect
 from raftbook.errors import DamagedLogError, DataFolderError, StorageFullError
 from raftbook.extras.simulator.world.disk import PowerLossError, SimulatedDisk
@@ -84,7 +91,7 @@ def test_commit_index_and_cluster_id_survive_compaction_and_restarts():
 def test_everything_that_was_flushed_is_recovered(disk, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()
     log, _ = WriteAheadLog.open(disk, N1)
-    log.record_voter(True)
+    log.record_trust(True)
     log.record_vote(1, "n1")
     append(log, 1, 2, 3)
     flush(log)
@@ -259,7 +266,7 @@ def test_a_batch_started_before_a_log_reset_does_not_advance_the_durable_index()
 def small_log(segment_size_bytes: int = 500) -> tuple[SimulatedDisk, RecoveredLog]:
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=segment_size_bytes)
-    log.record_voter(True)
+    log.record_trust(True)
     log.record_vote(1, "n1")
     flush(log)
     for index in range(1, 10):
@@ -390,7 +397,7 @@ def test_truncating_the_last_segment_anywhere_recovers_an_earlier_state():
         lambda: log.record_vote(2, "n2"),
         lambda: log.truncate_from(2),
         lambda: append(log, 2, term=3),
-        lambda: log.record_voter(True),
+        lambda: log.record_trust(True),
     ):
         record()
         flush(log)
@@ -466,6 +473,50 @@ def test_corruption_in_unsynced_bytes_is_treated_as_a_torn_tail():
     assert reopen(disk).entries == entries(1, 2) + entries(3, term=2)
 
 
+def with_a_last_batch(command):
+    """Returns the segment's name and bytes before and after a batch that no MARK follows, and what the log then is."""
+    disk = SimulatedDisk()
+    log, _ = WriteAheadLog.open(disk, N1)
+    append(log, 1)
+    flush(log)
+    (name,) = log_names(disk)
+    before = disk.contents()[name]
+    log.record_vote(2, "n2")
+    append(log, 2, term=2, command=command)
+    log.record_trust(is_trusted=False)
+    log.write_unmarked(log.take_batch())
+    return name, before, disk.contents()[name], reopen(disk)
+
+
+def opened_twice(name, data):
+    disk = SimulatedDisk()
+    disk.put(name, data)
+    recovered = WriteAheadLog.open(disk, N1)[1]
+    disk.lose_power(Random(1))
+    assert reopen(disk) == recovered
+    return recovered
+
+
+@pytest.mark.parametrize("zeros", [b"", bytes(300)])
+def test_any_flipped_bit_of_the_last_batch_loses_no_entry_and_no_vote(zeros):
+    name, before, after, whole = with_a_last_batch(b"a command")
+    for position in range(8 * (len(before) - HEADER_BYTES), 8 * len(after)):
+        assert opened_twice(name, with_bit_flipped(after, position) + zeros) == whole, position
+
+
+def test_a_tear_at_any_byte_over_zeros_leaves_whole_records_and_stops_no_node():
+    name, before, after, whole = with_a_last_batch(b"ends with one bit\x01")
+    for size in range(len(before), len(after)):
+        recovered = opened_twice(name, after[:size] + bytes(300))
+        assert recovered.entries in (whole.entries[:1], whole.entries), size
+        assert (recovered.term, recovered.voted_for) in ((1, None), (2, "n2")), size
+
+
+def test_a_record_with_a_hole_is_not_repaired_even_if_one_bit_fits_its_checksum():
+    name, _, after, whole = with_a_last_batch(b"torn" + bytes(32) + b"here")
+    assert opened_twice(name, after.replace(b"here", b"iere")).entries == whole.entries[:1]
+
+
 def test_record_bytes_inside_a_command_are_not_mistaken_for_a_record():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1)
@@ -476,7 +527,7 @@ def test_record_bytes_inside_a_command_are_not_mistaken_for_a_record():
     append(log, 1, command=quoted)
     flush(log)
     data = bytearray(disk.contents()[name][:-HEADER_BYTES])
-    data[start + 20] ^= 1
+    data[start + 20] ^= 3
     disk.put(name, bytes(data))
     assert reopen(disk).entries == []
 
@@ -518,7 +569,7 @@ def test_a_segment_created_just_before_a_kill_survives_a_later_power_loss():
 def test_compaction_removes_segments_and_keeps_vote_term_and_later_entries():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
-    log.record_voter(True)
+    log.record_trust(True)
     log.record_vote(7, "n2")
     for index in range(1, 51):
         append(log, index, term=3 if index < 30 else 6)
