@@ -322,17 +322,17 @@ async def test_older_fills_and_candles_are_merged_without_duplicates(blank: Page
         "own_orders candle_history",
         INSTRUMENT
         + """const own = new own_orders.OwnOrders("me", {});
-        own.fills = [{trade_id: 7, order_id: 3}];
+        own.fills = [{trade_id: 8, order_id: 3}, {trade_id: 7, order_id: 3}, {trade_id: 4, order_id: 1}];
         const past = [{trade_id: 7, order_id: 3}, {trade_id: 7, order_id: 2}, {trade_id: 5, order_id: 1}];
-        own.addPast(past.map((fill) => ({...fill, liquidity: "maker"})));
+        const fills = own.withPast(past, true);
         const prices = {open: "1.00", high: "1.00", low: "1.00", close: "1.00"};
         const candle = (start) => ({start: start * 60e9, ...prices, volume: "1"});
         const history = new candle_history.CandleHistory(instrument, "1m", [candle(5), candle(6)], 9);
         history.prepend([candle(2), candle(4)]);
-        const names = own.fills.map(({trade_id, order_id}) => [trade_id, order_id]);
+        const names = fills.map(({trade_id, order_id}) => [trade_id, order_id]);
         return [names, history.candles.map(({start}) => start / 60)]""",
     )
-    assert told == [[[7, 3], [7, 2], [5, 1]], [2, 4, 5, 6]]
+    assert told == [[[8, 3], [7, 3], [7, 2], [5, 1]], [2, 4, 5, 6]]
 
 
 # --- Delivery of commands --------------------------------------------------------------------------------------------

@@ -4,11 +4,12 @@
 
 import asyncio
 import re
+import time
 
 import pytest
 from playwright.async_api import Page, expect
 
-from tests.browser.conftest import PHONE
+from tests.browser.conftest import PHONE, SMALL_PHONE
 from tests.browser.test_page import enter as enter_in_ticket
 from tests.browser.test_slips import trade_as
 from tests.browser.test_ticket import add_funded_market, add_market, answer
@@ -112,12 +113,15 @@ async def test_canceling_a_partly_filled_entry_order_offers_to_keep_the_exits(ve
     await answer(page, "Keep the exits")
     await expect(rows.locator(".of-status")).to_have_text(["Open", "Waiting for stop"])
     await expect(rows.locator(".of-quantity")).to_have_text(["4", "4"])
-    await expect(page.locator("#toasts")).to_contain_text("The stop loss is waiting, for 4.")
+    note = "Partly filledBought 4 of 10 KEPT at an average price of 2,990.00. The rest was canceled."
+    exits = "The take profit is in the book, for 4. The stop loss is waiting, for 4."
+    await expect(page.locator(".toast", has_text="canceled")).to_have_text([f"{note} {exits}"])
 
     enter(venue, {"op": "cancel_all", "account": "kept"}, bracket("KEPT", legacy_rules=True, client_list_id="old"))
     enter(venue, order("one", "sell", "3", "KEPT", "2990"))
     await expect(rows.first.locator(".of-filled")).to_have_text("3")
     await rows.first.get_by_label("Cancel order").press("Space")  # These rules cannot keep the exits.
+    await answer(page, "Cancel all three")
     await expect(page.locator("#toasts")).to_contain_text("Canceled with its list")
 
 
@@ -223,3 +227,83 @@ async def test_the_operators_forms_use_their_own_words_and_ask_before_paying_an_
     await page.get_by_role("button", name="New deposit").press("Space")
     await expect(page.locator("#toasts")).to_contain_text("New deposit failedThe exchange cannot be reached.")
     await expect(page.locator("#banner")).to_contain_text("the exchange cannot be reached")
+
+
+async def test_canceling_an_exit_first_names_the_orders_that_end_with_it(venue, page):
+    await market_at_3000(venue, page, "EXIT", bracket("EXIT"))
+    rows = page.locator("#order-rows tr")
+    others = "the entry order (Buy 10 EXIT at 2,990.00) and the stop loss (Sell 10 EXIT, stop 2,700.00)"
+    for button, count in (("Back", 3), ("Cancel all three", 0)):
+        await rows.nth(1).get_by_label("Cancel order").press("Space")
+        await expect(page.locator("#confirm-text")).to_have_text(
+            f"Sell 10 EXIT at 3,300.00. This also cancels {others}."
+        )
+        await answer(page, button)
+        await expect(rows).to_have_count(count)
+
+
+async def test_a_stop_that_the_book_has_passed_asks_first_and_the_button_names_it(venue, page):
+    add_market(venue, "FRESH")
+    enter(venue, order("one", "buy", "9", "FRESH", "0.05"), order("one", "sell", "9", "FRESH", "0.50"))
+    await trade_as(page, venue, "early", "FRESH")
+    await expect(page.locator("#ticket-bid")).to_have_text("Bid 0.05")
+    await fill_ticket(page, "sell", "Stop limit", stopPrice="0.45", price="0.44", quantity="5")
+    await expect(page.locator("#submit")).to_have_text("Sell 5 FRESH at 0.44 on stop 0.45")
+    await fill_ticket(page, "sell", "Stop")
+    await page.press("#submit", "Space")
+    await expect(page.locator("#confirm-text")).to_contain_text("The stop price is 800.0% above the best bid, 0.05.")
+    await answer(page, "Back")
+    await fill_ticket(page, "sell", "Stop", stopPrice="0.04", trailingPercent="5%")
+    await page.press("#submit", "Space")
+    await expect(page.locator("#last-report")).to_contain_text("Sell 5 FRESH, stop 0.04, trailing 5%")
+
+
+async def test_rows_show_their_expiry_and_notices_stay_few(venue, page, tmp_path):
+    await page.set_viewport_size(SMALL_PHONE)
+    stop = {"op": "new", "account": "lapse", "symbol": "LAPSE", "side": "sell", "quantity": "1", "order_type": "stop"}
+    stop |= {"stop_price": "2000", "time_in_force": "gtd"}
+    add_market(venue, "LAPSE")
+    enter(venue, stop | {"expire_time": "2099-06-15T12:00:00Z"})
+    await trade_as(page, venue, "lapse", "LAPSE")
+    await page.click("button[data-tab=orders]")
+    await expect(page.locator("#order-rows .of-force")).to_have_text(re.compile(r"Until Jun 1\d, 2099, \d\d:\d\d:00"))
+    for _ in range(12):
+        enter(venue, stop | {"expire_time": time.time_ns() + 2 * 10**9})
+    await expect(page.locator(".toast")).to_have_text(["12 stops have expiredSee Past orders."])
+
+    await page.evaluate("""async () => {
+      const { toast } = await import("/assets/basics/toasts.js");
+      for (const title of "abcd") toast("bad", title, "", { stays: true });
+    }""")
+    await expect(page.locator(".toast:visible")).to_have_text(["c", "d"])
+    await page.screenshot(path=tmp_path / "notices.png")
+    await page.get_by_label("Dismiss").last.click()
+    await expect(page.locator(".toast:visible")).to_have_text(["b", "c"])
+
+
+async def test_the_operators_forms_take_percent_and_offer_no_bust_after_a_result(venue, page):
+    asked = {"op": "add_question", "title": "Well?", "quote_asset": "USD", "question": "OVER"}
+    enter(venue, asked, deposit("one", "5", "over"), deposit("other", "5", "over"))
+    trade(venue, "OVER", "0.50")
+    await open_with_key(page, f"{venue}/admin", "operator")
+    await press(row(page, "GADGET"), "Limits")
+    await send(page, "Save", price_band="5 %")
+    await press(page, "Add question")
+    await press(form := await fill(page, title="Late?", question="LATE", deadline="2020-01-01T00:00"), "Add")
+    await expect(form).to_contain_text("The deadline has passed; enter a later end time.")
+    await press(form, "Close")
+    await press(row(page, "GADGET"), "Schedule")
+    await press(page, "Edit")
+    await press(await fill(page, end="2020-01-01T00:00"), "Save")
+    await expect(form).to_contain_text("End time has passed")
+    await press(form, "Close")
+
+    await page.get_by_role("link", name="Money").click()
+    latest = page.get_by_role("region", name="Latest trades").locator("tbody tr").first
+    await expect(latest.get_by_role("button")).to_have_text(["Bust"])
+    enter(venue, {"op": "settle_question", "question": "OVER", "winner": "yes"})
+    await expect(latest).to_contain_text("Settled")
+    await expect(latest.get_by_role("button")).to_have_count(0)
+    await press(page, "Bust a trade")
+    await press(await fill(page, trade_id=await latest.locator("b").inner_text(), explanation="x"), "Preview")
+    await expect(form).to_contain_text("so its trades stand; use “Make a payment” under Money.")

@@ -14,7 +14,7 @@ import raftbook
 from raftbook.security.signing import derive_public_key, format_key
 from raftbook.vocabulary.types import Role
 from tests.browser.accessibility import violations
-from tests.browser.conftest import ASSETS, PATIENCE_MS, PHONE
+from tests.browser.conftest import ASSETS, PATIENCE_MS, PHONE, SMALL_PHONE
 from tests.browser.test_keys import KEYS, guarded_cluster, use_key
 from tests.browser.test_modules import run
 from tests.browser.test_venue import CONTRACT, TITLE, deposit, enter, open_with_key, order, press
@@ -435,3 +435,44 @@ async def test_a_bet_with_a_revoked_key_says_so(url, page):
     await press(page.locator("#key-dialog"), "Cancel")
     await page.tap("#bet-send")
     await expect(page.locator("#told")).to_contain_text("Nothing was betThis key was revoked.")
+
+
+async def test_a_block_a_halted_answer_and_a_lost_order_have_a_notice(url, page, tmp_path):
+    waiting = order("erin", "buy", "1", "HALT-A", "0.10")
+    enter(url, question("HALT", "Who?", answers=["A", "B"]), deposit("erin", "10", "start"), waiting)
+    await page.set_viewport_size(SMALL_PHONE)
+    await page.add_init_script("localStorage.setItem('raftbook.accounts', 'erin')")
+    await open_with_key(page, f"{url}/questions#HALT", "operator")
+    trouble = page.locator("#trouble")
+    await expect(page.locator("[data-cancel]")).to_be_visible()
+    enter(url, {"op": "set_status", "symbol": "HALT-B", "status": "halted"}, {"op": "clear_book", "symbol": "HALT-A"})
+    await expect(page.locator(".choice .meta")).to_have_text(["Betting is paused"])
+    await expect(trouble).to_contain_text("order on “Who? A” has ended. The operator canceled all orders")
+    enter(url, waiting, {"op": "set_account_status", "account": "erin", "status": "blocked"})
+    await expect(trouble).to_contain_text("Your account is blocked.")
+    await page.screenshot(path=tmp_path / "blocked.png")
+    await page.reload()
+    await offer(page, "Yes", "1", "Your account is blocked.")
+    enter(url, {"op": "set_account_status", "account": "erin", "status": "active"})
+    await expect(trouble).to_be_empty()
+
+
+async def test_the_ticket_reads_the_fees_before_a_bet_and_says_when_others_buy_no_more(url, page):
+    enter(url, contract("THIN"), order("house", "sell", "200", "THIN", "0.50"))
+    await open_with_key(page, f"{url}/questions#THIN", "trader")
+    await offer(page, "Yes", "55", "Stake 55.00, get 110.00")
+    await press(page, "Close")
+    enter(url, {"op": "set_fees", "symbol": "THIN", "account": "alice", "taker_fee": "10"})
+    await page.evaluate("""new MutationObserver(() => (window.promised ??= []).push(document.forms.bet.innerText))
+        .observe(document.forms.bet, {subtree: true, childList: true})""")
+    await offer(page, "Yes", "55", "Stake 55.00, get 100.00")
+    assert not any("get 110.00" in text for text in await page.evaluate("promised"))
+    enter(url, {"op": "set_fees", "symbol": "THIN", "account": "alice", "taker_fee": "0"})
+    await expect(page.locator("#bet-summary")).to_contain_text("get 110.00")
+    await press(page, "Close")
+
+    enter(url, order("alice", "buy", "100", "THIN", "0.50"), order("bob", "buy", "12", "THIN", "0.45"))
+    await press(page, "Sell a part")
+    for amount, note in (("25", "Others buy no more right now."), ("2", "The amount is rounded down.")):
+        await page.fill("#bet-amount", amount)
+        await expect(page.locator("#bet-note")).to_have_text(note)

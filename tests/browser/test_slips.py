@@ -7,9 +7,10 @@ from playwright.async_api import Page, expect
 
 import raftbook
 from raftbook.security.signing import format_key
+from tests.browser.conftest import SMALL_PHONE
 from tests.browser.test_keys import KEYS, use_key
 from tests.browser.test_page import enter as enter_in_ticket
-from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, send, venue  # noqa: F401
+from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
@@ -212,3 +213,156 @@ async def test_past_orders_follow_while_their_tab_is_open(venue: str, page: Page
     for count in (1, 2):
         enter(venue, order("watcher", "buy", "1", "ACME", "1.00"), {"op": "cancel_all", "account": "watcher"})
         await expect(page.locator("#ended-rows tr")).to_have_count(count)
+
+
+async def test_an_equal_order_within_a_few_seconds_asks_first(venue: str, page: Page):
+    await page.clock.install()
+    await trade_as(page, venue, "twice")
+    rows, text = page.locator("#order-rows tr"), page.locator("#confirm-text")
+    # The page times the second click, so that a busy machine cannot make it late.
+    await page.locator("#last-report").evaluate("""(report) => new MutationObserver((_, observer) => {
+      if (!report.textContent.includes("In the book")) return;
+      observer.disconnect();
+      setTimeout(() => submit.click(), 700);
+    }).observe(report, {childList: true})""")
+    await enter_in_ticket(page, "buy", "1.00", "1")
+    await expect(text).to_have_text(
+        "Buy 1 ACME at 1.00. The same order was entered a moment ago. This would be a second one."
+    )
+    await page.keyboard.press("Escape")
+    assert len(orders_of(venue, "twice")) == 1
+    await page.clock.run_for(5_000)
+    await page.press("#ticket-quantity", "Enter")
+    await expect(rows).to_have_count(2)
+
+
+@pytest.mark.parametrize("gesture", ["held", "twice"])
+async def test_enter_that_is_held_or_pressed_twice_stops_at_the_preview(venue: str, page: Page, gesture: str):
+    name = gesture.upper()
+    enter(venue, {"op": "add_question", "title": "Well?", "quote_asset": "USD", "question": name})
+    await open_with_key(page, f"{venue}/admin#settle/{name}", "operator")
+    await press(page, "Choose the winner")
+    form = page.locator("dialog.asking")
+    await form.get_by_label("Refund: ").check()
+    await form.evaluate("(form) => form.addEventListener('submit', () => { window.submits = ~~window.submits + 1; })")
+    # The test's own pace must not decide, so the second key comes from the page, at the moment of the preview.
+    await form.evaluate("""(form) => new MutationObserver((_, observer) => {
+      if (!form.textContent.includes("Not sent yet")) return;
+      observer.disconnect();
+      setTimeout(() => form.querySelector("[type=submit]").click());
+    }).observe(form, {subtree: true, childList: true})""" if gesture == "twice" else "() => {}")  # fmt: skip
+    await page.keyboard.down("Enter")
+    await expect(form.get_by_role("button", name="Refund")).to_be_enabled()
+    if gesture == "held":
+        await page.keyboard.down("Enter")
+    await page.keyboard.up("Enter")
+    assert await page.evaluate("submits") == 1
+    await page.keyboard.press("Shift")
+    await page.keyboard.press("Enter")
+    await expect(page.locator("#toasts")).to_contain_text(f"{name} is refunded")
+
+
+async def test_a_payment_to_an_unknown_account_asks_first(venue: str, page: Page):
+    enter(venue, deposit("treasury", "100", "t"), deposit("jennifer", "1", "t"))
+    await open_with_key(page, f"{venue}/admin#money", "operator")
+    await press(page, "Make a payment")
+    await page.select_option("[name=asset]", "USD")
+    form = await fill(
+        page, amount="5", from_account="treasury", to_account="jenifer", reference="r", explanation="Sorry"
+    )
+    await press(form, "Preview")
+    await press(form, "Pay")
+    await expect(form).to_contain_text(
+        "Not sent yetThe exchange has not seen the account jenifer; did you mean jennifer"
+    )
+    await send(page, "Pay anyway")
+    await expect(page.locator("#toasts")).to_contain_text("jenifer was paid")
+
+
+def enter_many(url: str, commands: list[dict]) -> None:
+    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
+        assert {report["status"] for report in client.submit_many(commands)} == {"accepted"}
+
+
+async def test_open_orders_have_pages_and_a_row_that_is_being_changed_stays(venue: str, page: Page, tmp_path):
+    stop = {"op": "new", "account": "busy", "symbol": "WIDGET", "side": "sell", "quantity": "1", "order_type": "stop"}
+    enter_many(venue, [stop | {"stop_price": "0.5"}, *[order("busy", "buy", "1", "ACME", "0.50")] * 199])
+    await trade_as(page, venue, "busy", "WIDGET")
+    rows, foot = page.locator("#order-rows tr"), page.locator("#orders-foot")
+    await expect(rows).to_have_count(200)
+    await rows.last.get_by_label("Change order").click()
+    await page.keyboard.type("0.4")
+    enter_many(venue, [order("busy", "buy", "2", "ACME", "0.50")] * 32)
+    await expect(page.locator("#open-count")).to_have_text("232")
+    await expect(foot).to_contain_text("1\N{EN DASH}200 of 232")
+    await page.screenshot(path=tmp_path / "orders.png")
+    await page.keyboard.press("Enter")
+    await expect(rows).to_have_count(200)
+    await page.set_viewport_size(SMALL_PHONE)
+    await page.click("button[data-tab=orders]")
+    await press(foot, "More")
+    await expect(rows).to_have_count(32)
+    await expect(rows.last).to_contain_text("stop 0.4000")
+    await expect(rows.first).to_be_in_viewport()
+    await page.screenshot(path=tmp_path / "orders-320.png")
+    await foot.get_by_label("Only WIDGET").check()
+    await expect(rows).to_have_count(1)
+    await page.click("#cancel-all")
+    await expect(page.locator("#confirm-text")).to_have_text("This cancels one order of account busy, in WIDGET.")
+    await page.press("#confirm-yes", "Space")
+    await expect(page.locator("#open-count")).to_have_text("231")
+
+    await page.goto(f"{venue}/admin#accounts/busy")
+    panel = page.get_by_role("region", name="Open orders")
+    for place in ("Page 2", "Page 3"):
+        await press(panel, "More")
+        await expect(panel).to_contain_text(place)
+    await expect(panel.locator("tbody tr")).to_have_count(31)
+
+
+async def test_fills_and_past_orders_have_pages_that_miss_nothing(venue: str, page: Page, tmp_path):
+    enter(venue, {"op": "add_instrument", "symbol": "MANY", "price_decimals": 0, "quantity_decimals": 0})
+    buys = [order("active", "buy", str(quantity), "MANY", "7") for quantity in range(1, 245)]
+    enter_many(venue, [order("source", "sell", "99999", "MANY", "7"), *buys[:-1]])
+    with raftbook.connect(venue, api_key=format_key(KEYS["operator"])) as client:
+        client.correct_trade(client.trades("MANY", limit=243)[0]["trade_id"], explanation="A typo")
+    await trade_as(page, venue, "active", "MANY")
+    await expect(page.locator("#fill-count")).to_have_text("200+")
+    enter(venue, buys[-1])
+    for tab, name in (("fills", "fills"), ("ended", "ended-orders")):
+        await page.click(f"#tab-{tab}")
+        panel = page.locator(f"#{name}")
+        cells = panel.locator("td:nth-child(5)")
+        await expect(cells.first).to_contain_text("244")
+        await expect(cells).to_have_count(200)
+        shown = await cells.all_text_contents()
+        await press(panel, "Older")
+        await expect(cells).to_have_count(44)
+        await expect(panel.locator("tr").last).to_contain_text("Busted")
+        assert [int(text.split()[0]) for text in shown + await cells.all_text_contents()] == [*range(244, 0, -1)]
+        await page.screenshot(path=tmp_path / f"{tab}.png")
+
+    await page.goto(f"{venue}/admin#money")
+    trades = page.get_by_role("region", name="Latest trades")
+    await press(trades, "Older")
+    await expect(trades.locator("tbody tr").first.locator("[data-label=Quantity]")).to_have_text("224")
+
+
+async def test_the_operator_pages_through_instruments_and_accounts_and_goes_to_any_name(venue: str, page: Page):
+    markets = [
+        {"op": "add_instrument", "symbol": f"Z{each:03}", "price_decimals": 0, "quantity_decimals": 0}
+        for each in range(201)
+    ]
+    enter_many(venue, [*markets, *(deposit(f"zz{number:03}", "1", "z") for number in range(101))])
+    await open_with_key(page, f"{venue}/admin", "operator")
+    await press(page.get_by_role("region", name="Instruments"), "More")
+    await expect(row(page, "Z200")).to_be_visible()
+    await page.get_by_role("link", name="Accounts").click()
+    panel = page.get_by_role("region", name="Accounts")
+    await panel.get_by_role("searchbox").fill("José")
+    await expect(panel).to_contain_text("There is no account José.")
+    await expect(page.locator("#banner")).to_be_hidden()
+    await panel.get_by_role("searchbox").fill("zz")
+    await expect(row(page, "zz099")).to_be_visible()
+    await press(panel, "More")
+    await expect(panel.locator("tbody a")).to_have_text(["zz100"])

@@ -13,7 +13,7 @@ from playwright.async_api import Page, expect
 import raftbook
 from raftbook.security.signing import format_key
 from tests.browser.accessibility import violations
-from tests.browser.conftest import DESK, PHONE
+from tests.browser.conftest import DESK, PHONE, SMALL_PHONE
 from tests.browser.test_keys import KEYS
 from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
 from tests.support.waiting import until
@@ -90,7 +90,7 @@ async def test_each_page_explains_a_balance_line_by_line(venue: str, page: Page,
     assert all(time.strptime(line[0], "%b %d, %Y, %H:%M:%S") for line in lines)
     assert [line[1:] for line in lines] == [
         ["Payment by the operator: For the outage", "sorry", "+5.00 USD", "799.90 USD"],
-        ["Transfer to bob", "deal-1", "-30.00 USD", "794.90 USD"],
+        ["Hold deal-1 captured, to bob", "deal-1", "-30.00 USD", "794.90 USD"],
         ["Transfer to bob", "<b>rent</b>", "-25.00 USD", "824.90 USD"],
         ["Withdrawal", "cash", "-50.00 USD", "849.90 USD"],
         ["Fee in COINUSD", "Trade 1", "-0.10 USD", "899.90 USD"],
@@ -113,22 +113,44 @@ async def test_a_long_statement_has_pages_that_add_up_and_shows_a_new_deposit(ve
     assert len(lines) == 120
     assert all(number(later[4]) - number(later[3]) == number(earlier[4]) for later, earlier in pairwise(lines))
 
-    await part.get_by_label("Up to").fill("2020-01-01")
+    await page.get_by_label("Up to").fill("2020-01-01")
     await expect(part).to_contain_text("No money has moved.")
-    await part.get_by_label("Up to").fill("")
+    await page.get_by_label("Up to").fill("")
     await press(page, "Deposit")
     await page.select_option("[name=asset]", "USD")
     await send(page, "Deposit", amount="3", reference="just-now")
     await expect(part.locator("tbody tr").first).to_contain_text("Depositjust-now+3.00 USD7,263.00 USD")
 
+    await page.goto(venue)
+    await page.fill("#account", "saver")
+    await page.press("#account", "Enter")
+    for _ in range(2):  # It opens on the newest lines again.
+        await press(page, "Statement")
+        await expect(part.locator("tbody tr").first).to_contain_text("just-now")
+        await press(part, "Older")
+        await expect(part.locator("tbody tr").first).to_contain_text("d71+")
+        await page.keyboard.press("Escape")
 
-async def test_the_operator_finds_a_hold_and_is_told_how_it_has_ended(venue: str, page: Page):
+
+async def test_on_a_small_phone_a_large_balance_does_not_cover_the_time(venue: str, page: Page, tmp_path):
+    enter(venue, deposit("wealthy", "1234567.123456", "s"))
+    await page.set_viewport_size(SMALL_PHONE)
+    await open_with_key(page, f"{venue}/admin#accounts/wealthy", "operator")
+    date = page.locator(".statement [data-label=Date]")
+    await date.scroll_into_view_if_needed()
+    await page.screenshot(path=tmp_path / "statement-320.png")
+    assert await date.evaluate("(cell) => cell.scrollWidth <= cell.clientWidth")
+
+
+async def test_the_operator_finds_a_hold_and_is_told_how_it_has_ended(venue: str, page: Page, tmp_path):
     holds = [payment("hold", "owner", "1", reference) for reference in ("<b>a</b>", "b", "c")]
     enter(venue, deposit("owner", "10", "s"), deposit("other", "10", "s"), *holds, payment("hold", "other", "1", "b"))
     await open_with_key(page, f"{venue}/admin#money", "operator")
     panel, toasts = page.get_by_role("region", name="Open holds"), page.locator("#toasts")
     await panel.get_by_role("searchbox").fill("b")
     await expect(panel.locator("tbody td:first-child")).to_have_text(["other", "owner"])
+    await panel.get_by_role("searchbox").fill("Own")
+    await expect(panel).to_contain_text("Enter the whole name, with the same upper and lower case.")
     await panel.get_by_role("searchbox").fill("owner")
     await expect(panel.locator("tbody td:nth-child(2)")).to_have_text(["<b>a</b>", "b", "c"])
     await press(row(page, "hold owner <b>a</b>"), "Release")
@@ -141,6 +163,17 @@ async def test_the_operator_finds_a_hold_and_is_told_how_it_has_ended(venue: str
     await press(form := await fill(page), "Release")
     await expect(form).to_contain_text("Not doneThe hold was captured meanwhile.")
     await press(form, "Close")
+    ended = page.get_by_role("region", name="Ended holds")
+    await ended.get_by_label("Reference of").fill("b")
+    await expect(ended).to_contain_text("Enter the account too")
+    await ended.get_by_label("Account of").fill("owner")
+    await expect(ended.locator("tbody tr")).to_contain_text(["ownerb1.00 USDa withdrawal1.00 USD captured"])
+    await ended.get_by_label("Reference of").fill("")
+    await expect(ended.locator("[data-label=End]")).to_have_text(["1.00 USD captured", "released"])
+    await page.screenshot(path=tmp_path / "holds.png", full_page=True)
+    await page.set_viewport_size(SMALL_PHONE)
+    await ended.screenshot(path=tmp_path / "ended-320.png")
+    assert await ended.evaluate("(panel) => panel.scrollWidth <= panel.clientWidth")
 
     # The page keeps the list with the hold, so that its dialog can open after the expiry too.
     hold = payment("hold", "owner", "1", "late", expire_time=time.time_ns() + 10**9)
@@ -162,8 +195,10 @@ async def test_a_hold_shows_what_is_still_held_and_its_present_expiry(venue: str
     enter(venue, deposit("buyer", "20", "s"), hold, legs)
     await open_with_key(page, f"{venue}/admin#accounts/buyer", "operator")
     await expect(row(page, "hold buyer parcels")).to_have_text(re.compile(r"parcels7.00 USDshop.*2099"))
-    await expect(page.locator(".statement .sums tbody")).to_contain_text("USD17.000.007.00")
-    await expect(page.locator(".statement .lines tbody tr").first).to_contain_text("Transfer to shopfirst")
+    await expect(page.locator(".statement .sums tbody tr")).to_contain_text("USD17.000.007.00")
+    await expect(page.locator(".statement .lines tbody tr").first).to_contain_text(
+        "Hold parcels captured, to shopfirst"
+    )
     await page.get_by_role("link", name="Accounts").click()
     await page.get_by_role("link", name="shop").click()
     await expect(page.locator(".statement .lines tbody tr")).to_contain_text(["from buyerfirst (of buyer)+3.00 USD"])

@@ -94,6 +94,7 @@ async def test_while_an_order_has_no_answer_only_the_same_order_needs_a_confirma
         socket.on_message(lambda text: held.append(text) if json.loads(text)["op"] == "new" else node.send(text))
 
     await page.route_web_socket("**/v1/stream", hold_orders)
+    await page.clock.install()
     await trade_as(page, venue, "eager")
     await enter_in_ticket(page, "buy", "1.00", "1")
     await expect(page.locator("#last-report")).to_contain_text("Sending …")
@@ -109,6 +110,7 @@ async def test_while_an_order_has_no_answer_only_the_same_order_needs_a_confirma
     for text in held:  # Without the time limit, which a busy machine may have passed.
         nodes[-1].send(json.dumps({name: value for name, value in json.loads(text).items() if name != "not_after"}))
     await expect(page.locator("#last-report")).to_contain_text("In the book Buy 2")
+    await page.clock.run_for(5_000)  # Until then, an equal order is asked about.
     await page.press("#submit", "Space")
     await until(lambda: len(held) == 4, "the order is sent without a question")
 

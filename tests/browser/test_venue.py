@@ -227,7 +227,7 @@ async def test_a_deposit_with_a_lost_answer_shows_as_unknown_and_a_retry_counts_
     await expect(form).to_contain_text("25,000 can mean two numbers. Write 25000 or 25.")
     await fill(page, amount="25,00")
     await press(form, "Deposit")
-    await form.get_by_role("button", name="Deposit anyway").press("Space")  # The account is new.
+    await press(form, "Deposit anyway")  # The account is new.
     await expect(form).to_contain_text("Outcome unknown")
     await send(page, "Deposit")
     await expect(page.locator("#toasts")).to_contain_text("It was executed before, and counts once.")
@@ -530,5 +530,5 @@ async def test_the_admin_page_adds_edits_and_settles_free_text_questions(venue: 
     await page.get_by_label("Refund: all").check()
     await press(page, "Preview")
     await expect(page.get_by_text("A refund cannot be corrected.")).to_be_visible()
-    await send(page, "Settle")
+    await send(page, "Refund")
     await expect(page.get_by_label("Contract", exact=True)).to_contain_text("Refunded. All stakes went back.")

@@ -13,7 +13,7 @@ import { Commands } from "./trading/commands.js";
 import { isConfirmed } from "./frame/confirmation.js";
 import { DepthChart } from "./charts/depth_chart.js";
 import { clusterClock } from "./basics/cluster_clock.js";
-import { known, messageOf } from "./basics/checks.js";
+import { known } from "./basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "./basics/dom.js";
 import { formatUnits, grouped, unitsOf } from "./basics/format.js";
 import { Balances, Costs, Positions } from "./trading/funds.js";
@@ -28,6 +28,7 @@ import { Ticket } from "./trading/order_entry.js";
 import { asNo, describe } from "./trading/order_notes.js";
 import { OwnOrders, partText } from "./trading/own_orders.js";
 import { OwnOrdersView } from "./trading/own_orders_view.js";
+import { PastView } from "./trading/past_view.js";
 import { inWords, keyProblem } from "./basics/reasons.js";
 import { ignoreRepeats } from "./basics/repeats.js";
 import { saveReceipt } from "./trading/receipts.js";
@@ -46,13 +47,8 @@ import { venueRules } from "./basics/venue_rules.js";
 
 const BOOK_INTERVAL_MS = 100;
 const INSTRUMENTS_INTERVAL_MS = 15_000;
-/** Fills and orders of the past. */
-const PAST_SHOWN = 200;
 /** Longer prices need wider columns. */
 const USUAL_PRICE_LENGTH = 10;
-const ENDED_INTERVAL_MS = 1_000;
-/** Past orders are marked with the busts among this many fills. */
-const FILLS_SEARCHED = 1_000;
 /** No feed tells of an account's own fees. So they are read this often while the ticket shows a fee. */
 const FEES_INTERVAL_MS = 2_000;
 /** Nor does a feed tell of trigger prices, or of holds that will pay the account. */
@@ -91,10 +87,6 @@ let bookFeed = null;
 let tradesFeed = null;
 /** @type {Feed | null} */
 let ordersFeed = null;
-/** The log index for which the ledger was last asked. */
-let ledgerIndex = 0;
-/** Counts the requests for payouts. Only the latest one is wanted. */
-let payoutsAsked = 0;
 let balances = new Balances();
 /** @type {Feed | null} */
 let balancesFeed = null;
@@ -123,11 +115,11 @@ const ordersView = new OwnOrdersView(
     cancel: (order) => commands.cancel(order),
     replace: (order, change) => commands.replace(order, change, instruments.get(order.symbol)),
     cancelAll: confirmCancelAll,
-    loadEnded,
-    saveReceipt: (fill) => saveReceipt(api, nodes, account, fill.trade_id),
+    tabChanged: () => pastView.load(),
   },
   instrumentOf,
 );
+const pastView = new PastView(api, instrumentOf, (fill) => saveReceipt(api, nodes, account, fill.trade_id));
 const balancesView = new BalancesView(api, instruments, assets);
 const statement = new Statement(api);
 const steering = new Steering(api);
@@ -259,6 +251,7 @@ function showInstrument(chosen) {
   showFunds();
   ticket.show(chosen, book);
   steering.show(chosen, book);
+  ordersView.showMarket(chosen.symbol);
   aboutChanged();
   ordersChanged();
 }
@@ -417,58 +410,23 @@ function showAccount(chosen) {
   if (ordersFeed !== null) stream.unsubscribe(ordersFeed);
   own = new OwnOrders(chosen, { addDecimals, onFill: tellFill, onEnd: tellEnd });
   ordersView.show(own);
+  pastView.show(chosen, own);
   const shown = own;
-  payoutsAsked += 1;
   /** @param {FeedMessage} message */
   const changed = (message) => {
-    if (message.type === "snapshot") loadFills(shown, chosen); // There may have been some while nobody followed.
-    areBustsOutdated ||= message.type === "snapshot";
     const update = /** @type {OrdersMessage} */ (message);
-    const adjustments = update.type === "update" ? (update.adjustments ?? []) : [];
-    if (message.type === "snapshot" || adjustments.length > 0) loadPayouts(message.sequence);
-    if (adjustments.length > 0) tellAdjustment(adjustments[0]);
-    loadEnded();
+    if (update.type === "update" && update.adjustments?.length) tellAdjustment(update.adjustments[0]);
+    pastView.changed(update);
     ordersChanged();
   };
   ordersFeed = stream.subscribe({ channel: "orders", account: chosen }, shown, changed, (code, detail) => {
     shown.problem = inWords(code, detail);
+    pastView.refuse(shown.problem);
     ordersChanged();
   });
   ordersChanged();
   followBalances(chosen);
   if (assets.size > 0) loadAssets().catch(showProblem);
-}
-
-/**
- * What traded before the page followed the orders.
- * @param {OwnOrders} shown @param {string} of
- */
-async function loadFills(shown, of) {
-  const answer = await api.getInTheEnd(`/v1/fills?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}`, () => shown === own).catch((error) => {
-    shown.pastProblem = refusalOf(error);
-  });
-  if (answer) shown.addPast(answer.document);
-  if (answer?.document.some((fill) => fill.corrected && !shown.explanations.has(fill.trade_id))) loadLedger(shown, of, answer.logIndex);
-  ordersChanged();
-}
-
-/**
- * The latest lines of the ledger, for the explanations of earlier busts. The feed has those of later ones.
- * @param {OwnOrders} shown @param {string} of @param {number} index
- */
-async function loadLedger(shown, of, index) {
-  ledgerIndex = index;
-  const answer = await api.getInTheEnd(`/v1/ledger?account=${encodeURIComponent(of)}&limit=${PAST_SHOWN}&at_least=${index}`, () => shown === own && index === ledgerIndex).catch(showProblem);
-  if (!answer) return;
-  for (const { cause, trade_id: tradeId, explanation } of answer.document) if (cause === "trade_correction") shown.markCorrected(known(tradeId), explanation);
-  ordersChanged();
-}
-
-/** @param {number} index */
-async function loadPayouts(index) {
-  const asked = ++payoutsAsked;
-  const answer = await api.getInTheEnd(`/v1/settlements?account=${encodeURIComponent(account)}&limit=${PAST_SHOWN}&at_least=${index}`, () => asked === payoutsAsked).catch(showProblem);
-  if (answer) balancesView.showPayouts(answer.document);
 }
 
 /** The log index at which the trigger prices were read. */
@@ -492,35 +450,8 @@ function loadStatement() {
 
 /** @param {ApiEvent} event The first that an entry has for the account. */
 function tellAdjustment(event) {
-  if (event.event === "fill_corrected") toast("wait", `Your trade in ${event.symbol} was busted (taken back)`, event.explanation, { stays: true });
+  if (event.event === "fill_corrected") toast("wait", `Your trade in ${event.symbol} was busted (taken back)`, event.explanation, { stays: true, many: ["trades were busted (taken back)", "See Fills."] });
   else if (event.event === "money_moved") toast("wait", event.cause === "dividend" ? `Dividend on ${event.dividend_asset}` : event.cause === "payment" ? "Payment" : `${event.cause === "refund" ? "Refund" : "Correction"} in ${event.symbol}`, event.explanation ?? `${grouped(event.amount)} ${event.asset}`);
-}
-
-let [isLoadingEnded, isEndedOutdated, areBustsOutdated] = [false, false, true];
-
-/** One request runs at a time, and only while the past orders are shown. */
-async function loadEnded() {
-  isEndedOutdated = true;
-  if (isLoadingEnded) return;
-  isLoadingEnded = true;
-  while (isEndedOutdated && !byId("ended-orders").hidden) {
-    const asked = account;
-    isEndedOutdated = false;
-    if (areBustsOutdated && own !== null) await loadBusts(own);
-    const target = /** @type {const} */ (`/v1/orders?status=closed&account=${encodeURIComponent(asked)}&limit=${PAST_SHOWN}&at_least=${own?.position ?? 0}`);
-    const answer = await api.getInTheEnd(target, () => asked === account && !byId("ended-orders").hidden).catch((error) => ordersView.showEnded([], refusalOf(error)));
-    if (answer) ordersView.showEnded(answer.document);
-    await api.pause(ENDED_INTERVAL_MS);
-  }
-  isLoadingEnded = false;
-}
-
-/** An order does not say that its trades were busted. The feed tells of later busts. @param {OwnOrders} shown */
-async function loadBusts(shown) {
-  areBustsOutdated = false;
-  const answer = await api.getInTheEnd(`/v1/fills?account=${encodeURIComponent(account)}&limit=${FILLS_SEARCHED}&at_least=${shown.position ?? 0}`, () => shown === own).catch(showProblem);
-  if (!answer) areBustsOutdated = true;
-  else shown.noteBusts(answer.document.filter((fill) => fill.corrected));
 }
 
 /** @param {string} chosen */
@@ -553,7 +484,7 @@ function followPositions() {
   /** @type {V1.Position[] | null} */
   let before = null;
   const changed = () => {
-    if (shown.position !== null && (before?.some(({ symbol }) => shown.of(symbol) === undefined) ?? true)) loadPayouts(shown.position);
+    if (shown.position !== null && (before?.some(({ symbol }) => shown.of(symbol) === undefined) ?? true)) pastView.paid(shown.position);
     before = shown.all;
     aboutChanged();
     balancesView.render();
@@ -609,18 +540,19 @@ function tellFill(fill) {
 function tellEnd(order) {
   const reason = "reason" in order ? order.reason : undefined;
   const isStop = order.order_type === "stop" || order.order_type === "stop_limit";
-  if (reason === "requested" || reason === "mass_cancel" || (!isStop && (reason === "ioc" || reason === "fok"))) return;
+  if (reason === "requested" || reason === "replaced_to_zero" || reason === "mass_cancel" || (!isStop && (reason === "ioc" || reason === "fok"))) return;
   const verb = order.status === "expired" ? "Expired" : "Canceled";
   // The user counts on a stop, and may be away. Its pair's fill is the one expected end.
   const stays = isStop && reason !== "oco";
-  toast(stays ? "bad" : "wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, `${inWords(reason)}${partText(order)}`, { stays });
+  const many = [`${isStop ? "stops" : "orders"} ${order.status === "expired" ? "have expired" : "were canceled"}`, `${order.status === "expired" ? "" : `${inWords(reason)} `}See Past orders.`];
+  toast(stays ? "bad" : "wait", `${verb}: ${describe(order, instruments.get(order.symbol))}`, `${inWords(reason)}${partText(order)}`, { stays, many });
 }
 
 async function confirmCancelAll() {
-  const count = own?.orders.size ?? 0;
+  const [count, symbol] = [ordersView.listed.length, ordersView.onlyMarket];
   if (count === 0) return;
-  const text = `This cancels ${count === 1 ? "one order" : `${count} orders`} of account ${account}, in all markets.`;
-  if (await isConfirmed({ title: "Cancel all open orders?", text, yes: "Cancel all", no: "Keep them" })) commands.cancelAll(null);
+  const text = `This cancels ${count === 1 ? "one order" : `${count} orders`} of account ${account}, in ${symbol ?? "all markets"}.`;
+  if (await isConfirmed({ title: "Cancel all open orders?", text, yes: "Cancel all", no: "Keep them" })) commands.cancelAll(symbol);
 }
 
 /** @param {string[]} names */
@@ -677,12 +609,6 @@ function showProblem(error) {
   if (error.key === credentials.key) openKeyDialog(keyProblem(error.code, error.key));
 }
 
-/** As `showProblem`. Returns the words for the table that stays empty. @param {unknown} error */
-function refusalOf(error) {
-  showProblem(error);
-  return inWords(error instanceof Refused ? error.code : undefined, messageOf(error));
-}
-
 const KEY = { role: "trade", advice: "If this exchange requires a key, paste it here. The secret of a key that can trade never leaves your browser." };
 const openKeyDialog = startKeyDialog(credentials, KEY, (linked) => {
   card = null;
@@ -710,6 +636,7 @@ byId("connection").addEventListener("click", () => {
 addEventListener("hashchange", () => fieldsOfLink(location.hash) === null && followAddress());
 byId("statement-dialog").append(statement.node);
 byId("open-statement").addEventListener("click", () => {
+  statement.reset();
   loadStatement();
   byId("statement-dialog").showModal();
 });

@@ -6,12 +6,15 @@ import { accountLimits, venueLimits } from "./account_limits.js";
 import { tradesPanel } from "./adjustments.js";
 import { release } from "./holds.js";
 import { facts, numbers, panel, POSITION_COLUMNS, statusPill } from "./parts.js";
+import { PagedTable } from "../basics/paged_table.js";
 import { button, Table } from "../basics/table.js";
 import { element } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { TYPE_WORDS } from "../basics/reasons.js";
+import { ACCOUNT } from "../frame/accounts.js";
 import { Statement } from "../statement/statement.js";
 import { shorter } from "../trading/funds.js";
+import { lifeOf } from "../trading/own_orders_view.js";
 
 const PAGE = 100;
 const MOST_NAMED = 3;
@@ -24,8 +27,6 @@ export function accountsView(venue, account) {
 
 /** @param {Venue} venue */
 function allAccounts(venue) {
-  /** @type {string | null} */
-  let next = null;
   /** @type {Table<V1.AccountSummary>} */
   const table = new Table({
     columns: [
@@ -51,23 +52,23 @@ function allAccounts(venue) {
   const limits = venueLimits(venue);
   const from = element("input", { type: "search", placeholder: "Go to a name", "aria-label": "Show accounts from this name on", maxlength: 36 });
   from.addEventListener("input", venue.refresh);
-  const further = button("Next page", () => {
-    from.value = next ?? "";
-    venue.refresh();
-  });
+  const paged = new PagedTable(venue.api, table, { pageRows: PAGE });
+
+  function loadAccounts() {
+    const name = from.value.trim();
+    if (name === "") return paged.load("/v1/accounts?");
+    if (ACCOUNT.test(name)) return paged.load("/v1/accounts?", { start: name, empty: `There is no account ${name}, and none after it.` });
+    return paged.clear([], `There is no account ${name}. Names have only A to Z, a to z, digits and . _ : -`);
+  }
 
   async function refresh() {
-    const cursor = from.value.trim() === "" ? "" : `&cursor=${encodeURIComponent(from.value.trim())}`;
-    const [{ document, nextCursor }, keys] = await Promise.all([venue.api.get(`/v1/accounts?limit=${PAGE}${cursor}`), venue.read("/v1/keys"), limits.refresh()]);
-    next = nextCursor;
-    further.hidden = next === null;
-    table.show(document);
+    const [keys] = await Promise.all([venue.read("/v1/keys"), loadAccounts(), limits.refresh()]);
     const busy = keys.filter((key) => key.requests_last_minute && key.revoked_at === undefined).sort((a, b) => Number(b.requests_last_minute) - Number(a.requests_last_minute));
     busiest.show(busy.slice(0, MOST_BUSY));
     traffic.hidden = busy.length === 0;
   }
 
-  return { panels: [...limits.panels, traffic, panel("Accounts", [from, further, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
+  return { panels: [...limits.panels, traffic, panel("Accounts", [from, button("New deposit", () => transfer(venue, "deposit"), "primary")], table.node)], refresh };
 }
 
 /** @param {Venue} venue @returns {Table<V1.ApiKey>} */
@@ -117,10 +118,12 @@ function oneAccount(venue, account) {
       { title: "Side", cell: ({ side }) => element("span", { class: `${side}-text` }, side === "buy" ? "Buy" : "Sell") },
       { title: "Type", cell: ({ order_type: type }) => TYPE_WORDS[type] ?? type },
       ...[numbers("Price", "price"), numbers("Stop price", "stop_price"), numbers("Runs at", "trigger_price"), numbers("Quantity", "quantity"), numbers("Displayed", "display_quantity"), numbers("Filled", "filled_quantity")],
+      { title: "Time in force", cell: lifeOf },
     ],
     key: (order) => order.order_id,
     empty: "No open orders.",
   });
+  const open = new PagedTable(venue.api, orders, { pageRows: PAGE, cursorName: "from_order_id" });
   const keys = keyTable(venue);
   const limits = accountLimits(venue, account);
   const fees = ownFeesPanel(venue, account);
@@ -131,11 +134,11 @@ function oneAccount(venue, account) {
   async function refresh() {
     const name = encodeURIComponent(account);
     statement.refresh(account); // A slow history must not delay the rest.
-    const [{ status, warning, fees: rates }, held, open, allKeys] = await Promise.all([
+    const [{ status, warning, fees: rates }, held, allKeys] = await Promise.all([
       venue.readSome(`/v1/accounts/${name}`, { ended: 0 }),
       venue.read(`/v1/positions?account=${name}`),
-      venue.read(`/v1/orders?account=${name}`),
       venue.read("/v1/keys"),
+      open.load(`/v1/orders?account=${name}`),
       limits.refresh(),
       fills.refresh(),
     ]);
@@ -144,7 +147,6 @@ function oneAccount(venue, account) {
     unblocking.hidden = !blocking.hidden;
     await fees.show(rates);
     positions.show(held);
-    orders.show(open);
     keys.show(allKeys.filter((key) => key.revoked_at === undefined && key.accounts.includes(account)));
   }
 

@@ -1,11 +1,12 @@
 // Questions, corrections and dividends. Each form that moves money first shows its dry run.
 
-import { amountField, ask, assetOptions, WrongInput } from "./forms.js";
+import { amountField, ask, assetOptions, doubtOfAccount, WrongInput } from "./forms.js";
 import { FEES, MAX_POSITION } from "./instrument_actions.js";
 import { amounts, counted, numbers, panel } from "./parts.js";
-import { button, MOST_ROWS, Table } from "../basics/table.js";
+import { withLabels } from "./venue.js";
+import { BY_TIME, PagedTable } from "../basics/paged_table.js";
+import { button, Table } from "../basics/table.js";
 import { known, messageOf } from "../basics/checks.js";
-import { Refused } from "../connection/api.js";
 import { element } from "../basics/dom.js";
 import { grouped, showMoment } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
@@ -16,6 +17,7 @@ const EXPLANATION = { name: "explanation", label: "Reason", hint: "the accounts 
 /** @type {Field} */
 const ALLOW_DEBT = { name: "allow_debt", label: "If an account lacks money", options: { "": "Refuse", yes: "Allow a debt" }, value: "", isWide: true };
 const TRADES_SHOWN = 20;
+const MOST_PREVIEWED = 10_000;
 /** No answer can have these names. */
 const [VOID, REFUND] = ["(void)", "(refund)"];
 /** @type {Field} */
@@ -88,7 +90,7 @@ export async function chooseWinner(venue, question, op) {
       isFirst ? "With Void, people still win or lose, by the price that they paid. With Refund, nobody does." : "Each position gets or pays the difference.",
     ].filter(Boolean).join(" "),
     fields: [{ name: "winner", label: "Winner", hint: isYesNo ? undefined : "several share equally", choices, isWide: true }, ...(isFirst ? [{ ...ALLOW_DEBT, label: "If a refund lacks money" }] : [EXPLANATION, ALLOW_DEBT])],
-    yes: isFirst ? "Settle" : "Correct",
+    yes: ([command]) => (command.op === "refund_question" ? "Refund" : isFirst ? "Settle" : "Correct"),
     commands: ({ winner, ...rest }) => [String(winner) === REFUND ? { op: "refund_question", question } : { op, question, ...resultOf(winner, isYesNo), ...rest }],
     done: ({ winner }) => (String(winner) === REFUND ? `${question} is refunded` : String(winner) === VOID ? `${question} is void` : `${question} is won by ${[winner].flat().map((each) => choices[String(each)]).join(" and ")}`),
   });
@@ -180,12 +182,14 @@ async function someAssets(venue) {
 function askWithDryRun(venue, question) {
   /** @param {Values} values */
   const commands = ({ allow_debt: allows, ...values }) => question.commands(values).map((command) => (allows && command.op !== "settle_question" ? { ...command, allow_debt: true } : command));
-  return ask(venue, { ...question, commands, isDangerous: true, preview: ([command]) => dryRun(venue, command) });
+  /** @param {Command[]} commands */
+  const warning = async ([{ from_account: payer, to_account: payee }]) => (await Promise.all([payer, payee].map((each) => doubtOfAccount(venue, each)))).filter(Boolean).join(" ") || null;
+  return ask(venue, { ...question, commands, warning, isDangerous: true, preview: ([command]) => dryRun(venue, command) });
 }
 
 /** @param {Venue} venue @param {Command} command @returns {Promise<Preview>} */
 async function dryRun(venue, { explanation: _, ...command }) {
-  const fields = Object.entries({ ...command, limit: MOST_ROWS, consistency: "linearizable" }).filter(([, value]) => value !== undefined);
+  const fields = Object.entries({ ...command, limit: MOST_PREVIEWED, consistency: "linearizable" }).filter(([, value]) => value !== undefined);
   const query = fields.map(([name, value]) => `${name}=${encodeURIComponent(String(value))}`).join("&");
   const found = await venue.read(`/v1/dry-run?${query}`).catch((error) => {
     throw new WrongInput(sentence(messageOf(error)));
@@ -202,7 +206,7 @@ async function dryRun(venue, { explanation: _, ...command }) {
     ...Object.entries(found.debts ?? {}).map(([asset, amount]) => `The venue risks debts of ${shorter(grouped(amount))} ${asset}.`),
     found.debtor_order_count && `The debtors keep ${counted(found.debtor_order_count, "order")}, which can still fill.`,
     outcome === "refused" && found.shortfall_count > 0 && "Cancel orders of the accounts that lack money, give them money, or allow a debt.",
-    outcome === "refused" && found.shortfall_count === 0 && sentence(known(found.detail)),
+    outcome === "refused" && found.shortfall_count === 0 && sentence(withLabels(known(found.detail), [])),
   ];
   return {
     isPossible: outcome === "possible",
@@ -241,13 +245,8 @@ export function adjustmentsPanel(venue) {
   });
   table.node.classList.add("wordy");
   const tools = [button("Bust a trade", () => bust(venue)), button("Correct a result", () => location.assign("#settle")), button("Make a payment", () => pay(venue)), button("Pay a dividend", () => payDividend(venue))];
-  const more = element("p", { class: "note", hidden: true }, `These are the latest ${MOST_ROWS}. `, element("code", {}, "raftbook correct list"), " has all.");
-  const refresh = async () => {
-    const { document, nextCursor } = await venue.api.get(`/v1/adjustments?sort=newest&limit=${MOST_ROWS}`);
-    table.show(document);
-    more.hidden = nextCursor === null;
-  };
-  return { node: panel("Corrections and dividends", tools, table.node, more), refresh };
+  const paged = new PagedTable(venue.api, table, { turns: BY_TIME });
+  return { node: panel("Corrections and dividends", tools, paged.node), refresh: () => paged.load("/v1/adjustments?sort=newest") };
 }
 
 /**
@@ -255,6 +254,8 @@ export function adjustmentsPanel(venue) {
  * @param {Venue} venue @param {string} [account]
  */
 export function tradesPanel(venue, account) {
+  /** Whether an instrument's trades are final. A contract is missing until it is settled. @type {Map<string, boolean>} */
+  const isSettled = new Map();
   /** @type {Table<V1.Trade | V1.Fill>} */
   const table = new Table({
     columns: [
@@ -264,23 +265,23 @@ export function tradesPanel(venue, account) {
       { title: "Who", cell: whoTraded },
       numbers("Price", "price"),
       numbers("Quantity", "quantity"),
-      { title: "Status", cell: ({ corrected }) => (corrected ? "Busted" : "–") },
+      { title: "Status", cell: ({ corrected, symbol }) => (corrected ? "Busted" : isSettled.get(symbol) ? "Settled" : "–") },
     ],
     key: (trade) => `trade ${trade.trade_id}${"side" in trade ? ` ${trade.side}` : ""}`,
-    actions: ({ trade_id: id, corrected }) => /** @type {Actions} */ (corrected ? {} : { Bust: () => bust(venue, id) }),
+    actions: ({ trade_id: id, corrected, symbol }) => /** @type {Actions} */ (corrected || isSettled.get(symbol) ? {} : { Bust: () => bust(venue, id) }),
     empty: "No trades.",
   });
-  const read = () => (account === undefined ? venue.read(`/v1/trades?limit=${TRADES_SHOWN}`) : venue.read(`/v1/fills?account=${encodeURIComponent(account)}&limit=${MOST_ROWS}`));
-  // The history may be slow or unavailable. The rest of the view does not wait for it, and its next refresh tries again.
-  let isLoading = false;
-  const refresh = () => {
-    if (isLoading) return;
-    isLoading = true;
-    read().then((trades) => table.show(trades), (error) => error instanceof Refused && table.show([], sentence(error.message))).finally(() => {
-      isLoading = false;
-    });
+  /** @param {{symbol: string}[]} trades */
+  const prepare = async (trades) => {
+    const symbols = trades.map(({ symbol }) => symbol).filter((symbol) => !isSettled.has(symbol));
+    for (const { symbol, floor_price: floor, settlement_price: result } of symbols.length === 0 ? [] : await venue.listings(0, ...symbols)) {
+      if (floor === undefined || result !== undefined) isSettled.set(symbol, result !== undefined);
+    }
   };
-  return { node: panel(account === undefined ? "Latest trades" : "Latest fills", [], table.node), refresh };
+  const paged = new PagedTable(venue.api, table, { turns: BY_TIME, pageRows: TRADES_SHOWN, prepare });
+  // The history may be slow or unavailable. The rest of the view does not wait for it.
+  const refresh = () => void paged.load(account === undefined ? "/v1/trades?sort=newest" : `/v1/fills?account=${encodeURIComponent(account)}`);
+  return { node: panel(account === undefined ? "Latest trades" : "Latest fills", [], paged.node), refresh };
 }
 
 /** @param {V1.Trade | V1.Fill} trade */

@@ -3,8 +3,9 @@
 import { outcomeOf, withLabels } from "./venue.js";
 import { element } from "../basics/dom.js";
 import { sentence } from "../basics/reasons.js";
+import { REPEAT_MS } from "../basics/repeats.js";
 import { toast } from "../basics/toasts.js";
-import { doubtOfPoint, readNumber } from "../basics/typed_numbers.js";
+import { doubtOfPoint, readNumber, withoutPercent } from "../basics/typed_numbers.js";
 import { ACCOUNT } from "../frame/accounts.js";
 
 /** Something in a form that cannot become a command. Its message says what to write. */
@@ -18,7 +19,7 @@ export class WrongInput extends Error {}
  * @property {Field[]} [fields]
  * @property {string | null} [typed] A symbol that the operator must type.
  * @property {boolean} [isDangerous]
- * @property {string} yes The text of the button.
+ * @property {string | ((commands: Command[]) => string)} yes The text of the button. A function needs a `preview`.
  * @property {(values: Typed) => Command[]} commands Makes the commands, or raises WrongInput.
  * @property {(values: Typed, reports: Outcome[]) => string} done The text of the notice afterwards.
  * @property {(commands: Command[]) => Promise<string | null> | null} [warning] After a text, the operator must press the button again.
@@ -34,13 +35,16 @@ export class WrongInput extends Error {}
 export function ask(venue, { title, text = "", fields = [], typed = null, isDangerous = typed !== null, yes, commands, done, warning = () => null, preview = null, refused = () => {} }) {
   const all = typed === null ? fields : [...fields, { name: "typed", label: `Type ${typed} to confirm`, isWide: true }];
   const report = element("p", { class: "last-report", role: "status" });
-  const send = element("button", { type: "submit", class: isDangerous ? "danger" : "primary", disabled: typed !== null }, yes);
+  const send = element("button", { type: "submit", class: isDangerous ? "danger" : "primary", disabled: typed !== null });
   const close = element("button", { type: "button", class: "quiet" }, "Close");
   const inputs = element("div", { class: "fields" }, ...all.map(fieldOf));
   const tables = element("div", { class: "preview" });
   const { dialog, form } = openDialog(title, element("p", {}, text), inputs, report, tables, buttonRow(close, send));
   let needsPreview = false;
+  let verb = typeof yes === "string" ? yes : "";
   let isSending = false;
+  /** Runs while the operator cannot have read the last answer yet. @type {number | undefined} */
+  let readingTimer;
   let wasInDoubt = false;
   /** @type {Typed | null} */
   let accepted = null;
@@ -53,13 +57,18 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
     report.replaceChildren(element("b", {}, heading), words);
   };
   const offer = () => {
-    send.disabled = isSending || (typed !== null && inputOf(form, "typed").value.trim() !== typed);
+    send.disabled = isSending || readingTimer !== undefined || (typed !== null && inputOf(form, "typed").value.trim() !== typed);
+  };
+  const endReading = () => {
+    clearTimeout(readingTimer);
+    readingTimer = undefined;
+    offer();
   };
   /** @param {string | null} words */
   const showWarning = (words) => {
     if (words !== shownWarning) tell("wait", words === null ? "" : "Not sent yet", words ?? "");
     shownWarning = words;
-    send.textContent = needsPreview ? "Preview" : words === null ? yes : `${yes} anyway`;
+    send.textContent = needsPreview ? "Preview" : words === null ? verb : `${verb} anyway`;
     send.className = isDangerous && !needsPreview ? "danger" : "primary";
   };
   /** @param {Preview | null} shown Null while the values have none. */
@@ -75,6 +84,7 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
     const list = commands(values);
     if (preview !== null && needsPreview) {
       const shown = await preview(list);
+      if (typeof yes !== "string") verb = yes(list);
       // The operator may have typed meanwhile.
       if (JSON.stringify(valuesOf(form, fields)) === JSON.stringify(values)) showPreview(shown);
       return;
@@ -105,10 +115,8 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
   showPreview(null);
   form.addEventListener("input", () => {
     showPreview(null);
-    offer();
+    endReading();
   });
-  // The second click of a double click must not answer a warning that nobody has read.
-  send.addEventListener("click", (event) => event.detail > 1 && event.preventDefault());
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     if (send.disabled) return;
@@ -121,6 +129,7 @@ export function ask(venue, { title, text = "", fields = [], typed = null, isDang
       tell("bad", "Not sent", withLabels(error.message, fields));
     } finally {
       isSending = false;
+      readingTimer = setTimeout(endReading, REPEAT_MS);
       offer();
     }
   });
@@ -181,10 +190,10 @@ function fieldOf({ label, hint, value, options, choices, isWide = false, isDecim
 function valuesOf(form, fields) {
   const data = new FormData(form);
   /** @param {Field} field */
-  const read = ({ name, choices, type, isDecimal, decimals }) => {
+  const read = ({ name, hint, choices, type, isDecimal, decimals }) => {
     if (choices !== undefined) return data.getAll(name).map(String);
     const text = String(data.get(name)).replaceAll("\r\n", "\n").trim();
-    return text === "" ? undefined : type === "number" ? Number(text) : isDecimal ? plainNumber(text, decimals?.[String(data.get("asset"))]) : text;
+    return text === "" ? undefined : type === "number" ? Number(text) : isDecimal ? plainNumber(hint === "%" ? withoutPercent(text) : text, decimals?.[String(data.get("asset"))]) : text;
   };
   return Object.fromEntries(fields.map((field) => [field.name, read(field)]));
 }

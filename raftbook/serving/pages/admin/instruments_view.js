@@ -3,7 +3,7 @@
 import { addQuestion, editQuestion } from "./adjustments.js";
 import { addInstrument, changeFees, changeLimits, clearBook, end, halt, haltAll, resume, uncross } from "./instrument_actions.js";
 import { counted, listingPill, ENDED_SHOWN, named, numbers, panel, searchField } from "./parts.js";
-import { button, MOST_ROWS, Table } from "../basics/table.js";
+import { button, Table } from "../basics/table.js";
 import { editSchedule } from "./schedule_form.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { known } from "../basics/checks.js";
@@ -93,7 +93,7 @@ export function instrumentsView(venue) {
   withEnded.addEventListener("change", venue.refresh);
 
   async function loadIndications() {
-    const wanted = new Set(found().slice(0, MOST_ROWS).filter(({ status }) => status === "auction").map(({ symbol }) => symbol));
+    const wanted = new Set(table.shown.filter(({ status }) => status === "auction").map(({ symbol }) => symbol));
     for (const symbol of indications.keys()) if (!wanted.has(symbol)) indications.delete(symbol);
     const inOrder = [...[...wanted].filter((symbol) => !indications.has(symbol)), ...indications.keys()];
     for (const symbol of inOrder.slice(0, INDICATIONS_AT_ONCE)) {
@@ -111,6 +111,7 @@ export function instrumentsView(venue) {
     listings = listed.map((listing) => ({ ...bySymbol.get(listing.symbol), ...listing }));
     const asked = listed.some((each) => each.cap_price !== undefined) ? await venue.readSome("/v1/questions", { ended }) : [];
     questions = new Map(asked.filter(({ status }) => status === "open").flatMap(({ question, answers }) => answers.map((answer) => [answer.symbol, question])));
+    table.show(found());
     await loadIndications();
     table.show(found());
   }

@@ -118,7 +118,8 @@ const openKeyDialog = startKeyDialog(credentials, KEY, () => {
   access = "unchecked";
   showView();
 });
-ignoreRepeats("#view button"); // After the first click, Resume may be where Halt was.
+// After the first click, Resume may be where Halt was, and Settle where Preview was.
+ignoreRepeats("#view button:not(.turns *), .asking :is(input, select, [type=submit])");
 startTheme(() => {});
 addEventListener("hashchange", showView);
 api.every(INTERVAL_MS, () => isLoading || refresh());

@@ -2,7 +2,7 @@
 
 import { adjustmentsPanel, tradesPanel } from "./adjustments.js";
 import { ask } from "./forms.js";
-import { holdsPanel } from "./holds.js";
+import { endedHoldsPanel, holdsPanel } from "./holds.js";
 import { amounts, panel } from "./parts.js";
 import { button, Table } from "../basics/table.js";
 import { saveCsv } from "../basics/csv.js";
@@ -37,9 +37,9 @@ export function moneyView(venue) {
     button("Export balances", async () => saveCsv("balances.csv", BALANCES, await venue.read("/v1/balances"))),
     button("Add asset", () => addAsset(venue), "primary"),
   ];
-  const [holds, adjustments, trades] = [holdsPanel(venue), adjustmentsPanel(venue), tradesPanel(venue)];
-  const refresh = () => Promise.all([venue.read("/v1/money").then((totals) => table.show(totals)), holds.refresh(), adjustments.refresh(), trades.refresh()]);
-  return { panels: [panel("Money", tools, table.node, note), holds.node, adjustments.node, trades.node], refresh };
+  const lists = [holdsPanel(venue), endedHoldsPanel(venue), adjustmentsPanel(venue), tradesPanel(venue)];
+  const refresh = () => Promise.all([venue.read("/v1/money").then((totals) => table.show(totals)), ...lists.map((each) => each.refresh())]);
+  return { panels: [panel("Money", tools, table.node, note), ...lists.map(({ node }) => node)], refresh };
 }
 
 /** @param {V1.AssetTotals} totals */

@@ -4,9 +4,10 @@ import { chooseWinner, correctResult } from "./adjustments.js";
 import { ask, plainNumber, WrongInput } from "./forms.js";
 import { crossingOf, halt } from "./instrument_actions.js";
 import { chooser, counted, ENDED_SHOWN, facts, panel, POSITION_COLUMNS } from "./parts.js";
-import { button, MOST_ROWS, Table } from "../basics/table.js";
+import { PagedTable } from "../basics/paged_table.js";
+import { button, Table } from "../basics/table.js";
 import { known } from "../basics/checks.js";
-import { element, setText } from "../basics/dom.js";
+import { element } from "../basics/dom.js";
 import { grouped } from "../basics/format.js";
 import { sentence } from "../basics/reasons.js";
 import { Refused } from "../connection/api.js";
@@ -24,7 +25,7 @@ export function settleView(venue, subject) {
   const terms = facts();
   const preview = facts();
   /** @type {Table<V1.Position>} */
-  const holders = new Table({
+  const positions = new Table({
     columns: [
       { title: "Account", cell: ({ account }) => element("a", { href: `#accounts/${account}` }, account) },
       ...POSITION_COLUMNS,
@@ -32,7 +33,7 @@ export function settleView(venue, subject) {
     key: ({ account }) => account,
     empty: "No account is left to be paid.",
   });
-  const more = element("p", { class: "note" });
+  const holders = new PagedTable(venue.api, positions);
   const price = element("input", { "aria-label": "Price", placeholder: "Price", autocomplete: "off" });
   price.addEventListener("input", () => {
     preview.show({});
@@ -53,7 +54,7 @@ export function settleView(venue, subject) {
   const result = panel("Result", [], element("div", { class: "controls" }, ...answers, middle, price, element("span", { class: "grow" }), halting, settling), preview.node);
   const choosing = button("Choose the winner", () => chooseWinner(venue, known(asked).question, "settle_question"), "primary");
   const correcting = button("Correct the result", () => correctResult(venue, known(symbol), asked?.question));
-  const details = [panel("Contract", [choosing, correcting], terms.node), result, panel("Accounts to be paid", [], holders.node, more)];
+  const details = [panel("Contract", [choosing, correcting], terms.node), result, panel("Accounts to be paid", [], holders.node)];
 
   /** @param {string} text */
   const readPayout = async (text) => venue.read(`/v1/instruments/${symbol}/payout?price=${encodeURIComponent(plainNumber(text))}`);
@@ -122,8 +123,7 @@ export function settleView(venue, subject) {
       Collateral: `${shorter(grouped(known(listing.collateral)))} ${listing.quote_asset}`,
       ...(settledAt !== undefined && { Settled: listing.settled_as === "refunded" ? "Refunded. All stakes went back." : `${listing.settled_as === "void" ? "Void, at" : "At"} ${grouped(settledAt)}. ${count === 0 ? "All accounts are paid." : `${counted(count, "account")} left.`}` }),
     });
-    holders.show(await venue.read(`/v1/positions?symbol=${symbol}&limit=${MOST_ROWS}`));
-    setText(more, count > MOST_ROWS ? `The first ${MOST_ROWS} of ${grouped(count)}` : "");
+    await holders.load(`/v1/positions?symbol=${symbol}`);
     await showPreview();
   }
 

@@ -20,6 +20,8 @@ const REASONS = {
   duplicate_reference: "This reference was used with other figures. Check the balance before you use a new one.",
   instrument_exists: "This name is in use. Only limits, fees and the schedule can change. Any other setting, such as the tick, needs a new symbol, to which orders and positions do not move.",
 };
+/** The API's names in refusals, unless the form has such a field. */
+const WORDS = { correct_payment: "“Make a payment” under Money", end_time: "end time", expire_time: "expiry", every_s: "“every … s”" };
 const MOST_NAMED = 5;
 
 export class Venue {
@@ -118,7 +120,7 @@ function isNotTaken(error) {
 export function withLabels(text, fields) {
   const [, head = "", rest = text] = /^(\w+)(:.*| must .*)$/s.exec(text) ?? [];
   const names = Object.fromEntries(fields.filter(({ name }) => name.includes("_")).map(({ name, label }) => [name, `“${label}”`]));
-  return (fields.find(({ name }) => name === head.toLowerCase())?.label ?? head.replaceAll("_", " ")) + renamed(rest, names);
+  return (fields.find(({ name }) => name === head.toLowerCase())?.label ?? head.replaceAll("_", " ")) + renamed(rest, { ...WORDS, ...names });
 }
 
 /**

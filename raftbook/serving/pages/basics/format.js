@@ -4,6 +4,8 @@
 import { known } from "./checks.js";
 
 const DECIMAL = /^(\d*)(?:\.(\d*))?$/;
+const HOUR_MS = 3_600_000;
+export const DAY = new Intl.DateTimeFormat("en", { dateStyle: "medium" });
 /** @type {[string, bigint][]} */
 const SUFFIXES = [["T", 1_000_000_000_000n], ["B", 1_000_000_000n], ["M", 1_000_000n], ["K", 1_000n]];
 
@@ -162,11 +164,13 @@ export function showTime(nanoseconds) {
 }
 
 /**
- * As `showTime`, with the date: Jan 4, 2027, 19:03:29.
+ * As `showTime`, with the date: Jan 4, 2027, 19:03:29. In the hour that repeats when clocks go back, it adds the offset.
  * @param {number} nanoseconds
  */
 export function showMoment(nanoseconds) {
-  return `${new Date(nanoseconds / 1e6).toLocaleDateString("en", { dateStyle: "medium" })}, ${showTime(nanoseconds)}`;
+  const [date, time] = [new Date(nanoseconds / 1e6), showTime(nanoseconds)];
+  const isRepeated = [-HOUR_MS, HOUR_MS].some((shift) => new Date(date.getTime() + shift).toTimeString().startsWith(time));
+  return `${DAY.format(date)}, ${isRepeated ? date.toTimeString().slice(0, 17) : time}`;
 }
 
 /**

@@ -37,7 +37,7 @@ const REASONS = {
   ioc: "There was nothing more to trade with at this price.",
   fok: "The whole quantity could not trade at once.",
   no_liquidity: "There was nothing more to trade with.",
-  replaced_to_zero: "Nothing was left after the change.",
+  replaced_to_zero: "You canceled the rest.",
   mass_cancel: "You canceled all orders.",
   expired: "It reached its expiry time.",
   self_trade: "It would have traded with another order of your account.",

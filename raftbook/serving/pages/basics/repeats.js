@@ -1,7 +1,9 @@
-// Keeps a double click, a double tap and a held Enter from trading twice.
+// Keeps a double click, a double tap and a key that is held or pressed twice from acting twice.
+
+import { known } from "./checks.js";
 
 /** What comes sooner than this is the same gesture. */
-const REPEAT_MS = 600;
+export const REPEAT_MS = 600;
 const FINGER_PX = 24;
 
 /**
@@ -21,14 +23,15 @@ export function ignoreRepeats(selector) {
     event.stopPropagation();
   };
   addEventListener("click", (event) => {
-    if (event.detail === 0) return; // The keyboard has made it.
-    const isNear = click !== null && event.timeStamp - click.timeStamp < REPEAT_MS && Math.hypot(event.x - click.x, event.y - click.y) < FINGER_PX;
-    if (isNear || event.detail > 1) drop(event, `button:is(${selector})`);
+    // A click of the keyboard has no `detail`, and no place.
+    const isSamePlace = click !== null && (event.detail === 0 || click.detail === 0 ? click.detail === event.detail && click.target === event.target : Math.hypot(event.x - click.x, event.y - click.y) < FINGER_PX);
+    if ((isSamePlace && event.timeStamp - known(click).timeStamp < REPEAT_MS) || event.detail > 1) drop(event, `button:is(${selector})`);
     click = event;
   }, { capture: true });
   addEventListener("keydown", (event) => {
     if (event.key === "Enter" && (event.repeat || (enter?.target === event.target && event.timeStamp - enter.timeStamp < REPEAT_MS))) drop(event, selector);
     enter = event.key === "Enter" ? event : null;
+    if (enter === null && event.key !== " " && click?.detail === 0) click = null;
   }, { capture: true });
   addEventListener("input", () => {
     [click, enter] = [null, null];

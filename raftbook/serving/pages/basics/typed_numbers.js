@@ -54,6 +54,11 @@ export function doubtOfPoint(number, decimals) {
   return [number.replace(".", ""), number.replace(/\.?0+$/, "")];
 }
 
+/** For a field in percent, where 5% means 5. @param {string} text */
+export function withoutPercent(text) {
+  return text.replace(/(?<=\d)\s*%\s*$/, "");
+}
+
 /**
  * Whether an amount in `unit` is one in `asset`. Every currency but cents fits null.
  * @param {string} unit @param {string | null} asset

@@ -9,7 +9,7 @@ import { SIGNING_RETRIES } from "./signing.js";
 const TIMEOUT_MS = 3_000;
 /** A read of the history may be slow on a healthy node. Each one that runs out of time doubles the next one's, up to this. */
 const LONGEST_TIMEOUT_MS = 24_000;
-const OF_HISTORY = /^\/v1\/(fills|ledger|settlements|trades|candles|orders\?status=closed)/;
+const OF_HISTORY = /^\/v1\/(fills|ledger|settlements|trades|candles|past-balances|ended-holds|orders\?status=closed)/;
 const RETRY_MS = 1_000;
 const POST_TIMEOUT_MS = 60_000;
 const CHANGE_CHECK_MS = 200;
@@ -267,7 +267,7 @@ export class Api {
     this.newestIndex = Math.max(this.newestIndex, logIndex);
     const completeFrom = Number(response.headers.get("Raftbook-Complete-From") ?? Infinity);
     const isNote = response.headers.get("Content-Type")?.startsWith("text/plain");
-    return { document: await (isNote ? response.text() : response.json()).catch(unanswered), node, logIndex, completeFrom, nextCursor: response.headers.get("Raftbook-Next-Cursor") };
+    return { document: await (isNote ? response.text() : response.json()).catch(unanswered), node, logIndex, completeFrom, nextCursor: response.headers.get("Raftbook-Next-Cursor") ?? response.headers.get("Raftbook-Next-Order-Id") };
   }
 
   /** @param {ClusterNode} node @param {string} target @param {RequestInit} request */

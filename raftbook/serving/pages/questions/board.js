@@ -126,9 +126,11 @@ export class Board {
     }
     for (const contract of wanted.filter((each) => !this.#feeds.has(each))) {
       const { book, instrument } = contract;
-      const changed = () => {
+      /** @param {BookMessage} message */
+      const changed = (message) => {
+        if (message.type === "update" && message.instrument !== undefined) this.#listed.shape = ""; // Its fees or limits have changed.
         this.#show(contract, { bid: book.bids.best, ask: book.asks.best, last: book.lastPrice }, { buy: contract.liveLevels("buy"), sell: contract.liveLevels("sell") });
-        this.#changed(book.status !== contract.document.status || book.settlementPrice !== null);
+        this.#changed(this.#listed.shape === "" || book.status !== contract.document.status || book.settlementPrice !== null);
       };
       this.#feeds.set(contract, this.#stream.subscribe({ channel: "book", symbol: instrument.symbol, interval_ms: 100 }, book, changed));
     }

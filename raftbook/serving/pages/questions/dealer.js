@@ -39,7 +39,7 @@ export class Dealer {
    * A try begins only when the outcome of all earlier orders is known, and uses only the rest of the stake.
    * @param {Deal} deal @param {import("./wallet.js").Wallet} wallet @param {() => void} inDoubt @param {AbortSignal} left @returns {Promise<Done>}
    */
-  async carryOut({ kind, contract, terms: { side, instrument }, offer, leastPayout = offer.payout }, wallet, inDoubt, left) {
+  async carryOut({ kind, contract, terms: { side, instrument, costs }, offer, leastPayout = offer.payout }, wallet, inDoubt, left) {
     /** @type {Done} */
     const done = { quantity: 0n, cost: 0n, payout: 0n, isExact: true, waits: false, metOwn: false };
     // The fees may have changed, or another device may have sold the bet.
@@ -57,7 +57,9 @@ export class Dealer {
       const rest = offerOf(terms, levels, { quantity: offer.quantity - done.quantity, money: offer.cost - done.cost, waits });
       return levels.length > 0 && done.payout + rest.payout >= leastPayout ? { terms, ...rest } : null;
     };
-    if (wallet.terms(contract, side) === null) return { ...done, reason: "instrument_ended" };
+    const present = wallet.terms(contract, side);
+    if (present === null) return { ...done, reason: "instrument_ended" };
+    if (present.costs.rate(!waits) > costs.rate(!waits)) return { ...done, reason: "fee_raised" };
     // Unlike performance.now(), this clock goes on while a phone sleeps.
     const startMs = Date.now();
     while (Math.abs(Date.now() - startMs) < TRYING_MS) {

@@ -18,13 +18,15 @@ import { Dealer } from "./dealer.js";
 import { Sheet, Shown } from "./sheet.js";
 import { Trend } from "./trend.js";
 import { fundsOf, labelOf, listView, mineView, notice, rulesView, topicView } from "./views.js";
-import { RESULTS_AT_ONCE, Wallet } from "./wallet.js";
+import { BLOCKED, RESULTS_AT_ONCE, Wallet } from "./wallet.js";
 
 const MINE = "/mine";
 const STATEMENT = "/statement";
 /** The list is loaded this often while somebody uses the page. After IDLE_MS without that, it is loaded once in that time. */
 const INTERVAL_MS = 5_000;
 const IDLE_MS = 60_000;
+/** The account's fees and status are read this often during a bet, and while it is blocked. */
+const ACCOUNT_INTERVAL_MS = 2_000;
 const KEY = { role: "trade", advice: "Scan the code on your card again, or paste its link here." };
 
 const nodes = new NodeList(location.origin);
@@ -123,7 +125,7 @@ function draw() {
   document.title = `${topic?.title ?? (name === MINE ? "My bets" : name === STATEMENT ? "Statement" : "Questions")} · raftbook`;
   for (const link of allOf("nav a")) link.ariaCurrent = link.getAttribute("href") === `#${name || "/"}` ? "page" : null;
   setText(byId("funds"), fundsOf(wallet));
-  setText(byId("trouble"), phase === "locked" ? keyProblem(reason, credentials.key) : phase === "moving" || staleSince !== null ? "Connecting again. What you see may be out of date." : problem);
+  setText(byId("trouble"), phase === "locked" ? keyProblem(reason, credentials.key) : phase === "moving" || staleSince !== null ? "Connecting again. What you see may be out of date." : problem || troubleOfAccount());
   const [seenAs, latest] = [`raftbook.result.${wallet.account}`, String(wallet.results?.[0]?.log_index ?? "")];
   if (name === MINE && latest !== "") localStorage.setItem(seenAs, latest);
   byId("news").hidden = latest === "" || localStorage.getItem(seenAs) === latest;
@@ -131,6 +133,15 @@ function draw() {
   trend.show(topic?.group === undefined ? topic : null);
   sheet.render();
 }
+
+function troubleOfAccount() {
+  const { isBlocked, lostOrder } = wallet;
+  if (isBlocked || lostOrder === null) return isBlocked ? BLOCKED : "";
+  return `Your waiting order on “${labelOf(board, lostOrder.symbol).filter(Boolean).join(" ")}” has ended. ${inWords(lostOrder.reason)}`;
+}
+
+/** After a failure, the next call tries again. */
+const loadAccount = () => wallet.loadAccount().then(render, () => {});
 
 /** @param {V1.Order} order @returns {Promise<Parameters<Tell>>} */
 async function cancel({ account, order_id }) {
@@ -150,6 +161,7 @@ byId("shown").addEventListener("click", ({ target }) => {
   else if (contract && data.side) sheet.open(contract, data.side, "part" in data);
   else if (data.sell) sheet.carryOut(sales.get(data.sell)?.seen);
   else if ("more" in data) wallet.resultsWanted += RESULTS_AT_ONCE;
+  if (sheet.isEditing) loadAccount();
   changed("more" in data);
 });
 byId("search").addEventListener("input", render);
@@ -163,7 +175,9 @@ const scrolled = new Map();
 history.scrollRestoration = "manual";
 addEventListener("scroll", () => scrolled.set(viewName(), scrollY), { passive: true });
 addEventListener("hashchange", () => {
-  const top = scrolled.get(viewName()) ?? 0;
+  const top = viewName() === STATEMENT ? 0 : (scrolled.get(viewName()) ?? 0);
+  wallet.lostOrder = null;
+  statement.reset();
   draw();
   byId("shown").focus({ preventScroll: true });
   scrollTo(0, top);
@@ -175,6 +189,7 @@ for (const kind of ["pointerdown", "keydown", "scroll", "visibilitychange"]) {
   });
 }
 setInterval(() => Date.now() - loadedAt >= (isInUse() ? INTERVAL_MS : IDLE_MS) && load(), 1_000);
+api.every(ACCOUNT_INTERVAL_MS, () => (sheet.isEditing || wallet.isBlocked) && isInUse() && loadAccount());
 
 const openKeyDialog = startKeyDialog(credentials, KEY, (account) => {
   isAccountFixed = false;

@@ -8,6 +8,7 @@ import { doubtOfPoint, fits, readNumber } from "../basics/typed_numbers.js";
 import { showAmount } from "../trading/funds.js";
 import { farPrice, leastPayoutOf, offerOf, proceedsOf, sizeOf } from "./odds.js";
 import { chance, labelOf, money, stateOf } from "./views.js";
+import { BLOCKED } from "./wallet.js";
 
 /** @import { Board, Contract } from "./board.js" */
 /** @import { Deal, Dealer, Done } from "./dealer.js" */
@@ -18,6 +19,8 @@ const NOTICE_MS = 600;
 /** @type {Record<string, string>} */
 const REASONS = {
   moved: "The odds have changed. Look at the new ones, and try again.",
+  fee_raised: "The fee has gone up. Look at the new figures, and try again.",
+  account_blocked: BLOCKED,
   bet_changed: "Your bet on this question has changed meanwhile. Look at it, and try again.",
   interrupted: "The connection broke, so the page stopped trying.",
   left: "You closed the ticket, so the page stopped trying.",
@@ -55,6 +58,7 @@ export class Sheet {
   contract = null;
   #isBusy = false;
   #sellsPart = false;
+  #openedAt = 0;
   #toldAt = Number.NEGATIVE_INFINITY;
   #shown = new Shown();
   #dialog = byId("sheet");
@@ -100,7 +104,7 @@ export class Sheet {
    */
   open(contract, side, sellsPart = false) {
     if (!this.#isBusy) {
-      this.#sellsPart = sellsPart;
+      [this.#sellsPart, this.#openedAt] = [sellsPart, performance.now()];
       this.#name(contract);
       this.#form.reset();
       this.#form.elements.side.value = side;
@@ -108,6 +112,11 @@ export class Sheet {
     }
     this.#raise();
     this.#form.elements.amount.focus();
+  }
+
+  /** Whether the person is entering a bet or a sale. */
+  get isEditing() {
+    return this.#dialog.open && !this.#form.hidden;
   }
 
   /** @param {Contract} contract */
@@ -157,18 +166,22 @@ export class Sheet {
   #propose(contract, side, wallet) {
     if (contract.status !== "trading") return { note: `${stateOf(contract)}.` };
     const terms = wallet.terms(contract, side);
-    if (terms === null || contract.levels === null) return { note: wallet.problem ?? "Loading …" };
+    // The fees are read again before each bet.
+    if (terms === null || contract.levels === null || wallet.askedAt < this.#openedAt) return { note: wallet.problem ?? "Loading …" };
+    if (wallet.isBlocked) return { note: BLOCKED };
     const { instrument, costs: { quote } } = terms;
     const { amount, mistake } = this.#amount(quote);
     if (wallet.held(instrument) * (side === "buy" ? 1n : -1n) < 0n) {
       const note = `You have a bet on ${side === "buy" ? "No" : "Yes"}. Sell it before you change sides.`;
-      if (!wallet.sale(contract)?.offer.quantity) return { note: `${note} Nobody buys it right now.` };
+      const most = wallet.sale(contract)?.offer.quantity;
+      if (!most) return { note: `${note} Nobody buys it right now.` };
       if (mistake !== undefined) return { note: mistake };
       if (amount === undefined && this.#sellsPart) return { note: "Enter the amount that you want for a part of your bet." };
       const sale = wallet.sale(contract, amount);
       if (!sale?.offer.quantity) return { note: "That is too little for a sale here." };
-      if (this.#sellsPart) return { deal: sale, note: "The amount is rounded down." };
-      return { deal: sale, note: amount === undefined ? `${note} To sell only a part, enter the amount that you want for it.` : note };
+      const limit = sale.offer.quantity < most ? "The amount is rounded down." : most < sizeOf(wallet.held(instrument)) ? "Others buy no more right now." : "";
+      if (this.#sellsPart) return { deal: sale, note: limit || "That is all of your bet." };
+      return { deal: sale, note: [note, limit, amount === undefined && "To sell only a part, enter the amount that you want for it."].filter(Boolean).join(" ") };
     }
     if (this.#sellsPart) return { note: "You have no bet left to sell." };
     let levels = wallet.ofOthers(terms, contract.levels[side]);

@@ -3,7 +3,7 @@
 import { known } from "../basics/checks.js";
 import { clusterClock } from "../basics/cluster_clock.js";
 import { element } from "../basics/dom.js";
-import { grouped, showMoment, showUnits, unitsOf } from "../basics/format.js";
+import { DAY, grouped, showMoment, showUnits, unitsOf } from "../basics/format.js";
 import { finalPayout, shorter, showAmount } from "../trading/funds.js";
 import { estimateOf, sizeOf } from "./odds.js";
 
@@ -11,9 +11,9 @@ import { estimateOf, sizeOf } from "./odds.js";
 /** @import { Wallet } from "./wallet.js" */
 
 const ANSWERS_ON_A_CARD = 4;
+const MOST_RESULTS = 1_000;
 /** @type {Record<string, string>} */
 const CORRECTIONS = { settlement_correction: "Result corrected", fee_correction: "Fee taken back", refund: "Refunded" };
-const DAY = new Intl.DateTimeFormat("en", { dateStyle: "medium" });
 const FROM_NOW = new Intl.RelativeTimeFormat("en");
 
 /** @param {keyof HTMLElementTagNameMap} tag @param {string} name Its class. @param {...(Child | false | null | undefined)} children */
@@ -111,10 +111,12 @@ function leading({ choices }, count) {
 function card(topic, isAlone) {
   const { group, choices, title } = topic;
   const shown = isAlone ? choices : leading(topic, ANSWERS_ON_A_CARD);
+  /** The state of an answer that differs from its question's. @param {Choice} choice */
+  const ownState = ({ result, contract }) => result === undefined && contract !== undefined && contract.status !== topic.first.status && box("p", "meta", stateOf(contract));
   /** @param {Choice} choice */
   const row = (choice) => box(
     "div", "choice",
-    box("div", "", box("bdi", "", choice.text), choice.result === undefined && element("progress", { max: 100, value: choice.percent ?? 0, "aria-hidden": "true" })),
+    box("div", "", box("bdi", "", choice.text), choice.result === undefined && element("progress", { max: 100, value: choice.percent ?? 0, "aria-hidden": "true" }), ownState(choice)),
     box("b", "", choice.result === undefined ? chance(choice.percent) : resultOf(topic, choice.result)),
     buttons(choice, choice.text),
   );
@@ -185,8 +187,9 @@ export function mineView(board, wallet) {
       box("p", "meta", `Account ${account}`),
     ),
     ...(own.length + corrections.length > 0 ? own : [notice(wallet.problem ?? (wallet.results === null ? "Loading …" : "You have no bets yet. Choose a question, and tap Yes or No."))]),
-    ...(wallet.results?.length === wallet.resultsWanted && wallet.resultsWanted < 1_000 ? [element("button", { type: "button", class: "button", "data-more": true }, "Earlier results")] : []),
+    ...(wallet.results?.length === wallet.resultsWanted && wallet.resultsWanted < MOST_RESULTS ? [element("button", { type: "button", class: "button", "data-more": true }, "Earlier results")] : []),
     ...section("Refunds and corrections", corrections),
+    ...(wallet.hasEarlierLines ? [box("p", "meta", element("a", { href: "#/statement" }, "The statement has all earlier payouts, refunds and corrections."))] : []),
   ];
 }
 
@@ -243,6 +246,7 @@ function ownSections(board, wallet, within) {
 function saleOf(contract, wallet) {
   const { instrument, status } = contract;
   if (status !== "trading") return box("p", "meta", stateOf(contract));
+  if (wallet.isBlocked) return box("p", "meta", "You cannot sell while your account is blocked.");
   if (!instrument.isQuestion) return tradingLink(contract);
   const sale = wallet.sale(contract);
   if (sale === null) return element("a", { class: "button", href: `#${encodeURIComponent(instrument.symbol)}` }, "See what selling pays");

@@ -10,6 +10,9 @@ import { largest, offerOf, proceedsOf, sizeOf, sum } from "./odds.js";
 /** @import { Step, Terms } from "./odds.js" */
 
 export const RESULTS_AT_ONCE = 20;
+export const BLOCKED = "Your account is blocked. It has no waiting orders, and cannot bet or sell. Ask the organizer.";
+/** The person has caused these ends of a waiting order, and the sheet tells of them. */
+const OWN_ENDS = ["requested", "self_trade"];
 
 export class Wallet {
   balances = new Balances();
@@ -19,10 +22,17 @@ export class Wallet {
   resultsWanted = RESULTS_AT_ONCE;
   /** @type {V1.LedgerLine[]} */
   corrections = [];
+  /** Whether the ledger has lines that were not searched for corrections. */
+  hasEarlierLines = false;
   /** @type {V1.Ranking | null} */
   ranking = null;
   /** @type {string | null} */
   problem = null;
+  isBlocked = false;
+  /** The waiting order that the exchange has ended last, until the person goes to another view. @type {{symbol: string, reason?: string} | null} */
+  lostOrder = null;
+  /** When the last read of the fees and the status began, by `performance.now()`. */
+  askedAt = -1;
   /** @type {Map<string, number>} */
   #decimals = new Map();
   /** @type {V1.AccountFees[]} */
@@ -39,6 +49,11 @@ export class Wallet {
       addDecimals(_symbol, one, other, sign) {
         const decimals = one.split(".")[1]?.length ?? 0;
         return formatUnits(unitsOf(one, decimals) + sign * unitsOf(other, decimals), decimals);
+      },
+      onEnd: (order) => {
+        const reason = "reason" in order ? order.reason : undefined;
+        if (reason === "account_blocked") [this.isBlocked, this.askedAt] = [true, performance.now()];
+        else if (order.time_in_force !== "ioc" && !OWN_ENDS.includes(reason ?? "")) this.lostOrder = { symbol: order.symbol, reason };
       },
     });
     /** @type {Feed["failed"]} */
@@ -60,9 +75,15 @@ export class Wallet {
   }
 
   async loadTerms() {
-    const [assets, own] = await Promise.all([this.#api.get("/v1/assets"), this.#api.getSome(`/v1/accounts/${encodeURIComponent(this.account)}`, { ended: 0 })]);
+    const [assets] = await Promise.all([this.#api.get("/v1/assets"), this.loadAccount()]);
     this.#decimals = new Map(assets.document.map(({ asset, decimals }) => [asset, decimals]));
-    this.#fees = own.document.fees;
+  }
+
+  /** Reads the account's fees and status, which no feed tells. */
+  async loadAccount() {
+    const askedAt = performance.now();
+    const { document } = await this.#api.getSome(`/v1/accounts/${encodeURIComponent(this.account)}`, { ended: 0 });
+    if (askedAt >= this.askedAt) [this.#fees, this.isBlocked, this.askedAt] = [document.fees, document.status === "blocked", askedAt];
   }
 
   /** Loads the latest results. With `isWhole`, also their questions, the corrections and the ranking. @param {boolean} isWhole */
@@ -71,6 +92,7 @@ export class Wallet {
     const { document } = await this.#api.get(`/v1/settlements?${query}&limit=${this.resultsWanted}`);
     if (isWhole) {
       const ledger = await this.#api.get(`/v1/ledger?${query}&limit=200`);
+      this.hasEarlierLines = ledger.nextCursor !== null;
       this.corrections = ledger.document.filter(({ cause }) => cause === "refund" || cause.endsWith("_correction"));
       const named = new Set([...document, ...this.corrections].flatMap(({ symbol }) => symbol ?? []));
       await Promise.all([...named].filter((symbol) => !this.#board.contracts.has(symbol)).map((symbol) => this.#board.load(symbol)));

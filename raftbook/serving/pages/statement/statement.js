@@ -1,13 +1,14 @@
 // The statement of one account, on all pages: its balances, its open holds, those that will pay it, and every line of its ledger.
 
-import { element } from "../basics/dom.js";
-import { grouped, showMoment } from "../basics/format.js";
+import { clusterClock } from "../basics/cluster_clock.js";
+import { element, setText } from "../basics/dom.js";
+import { DAY, grouped, showMoment } from "../basics/format.js";
+import { BY_TIME, PagedTable } from "../basics/paged_table.js";
 import { inWords } from "../basics/reasons.js";
 import { LOADING, Table } from "../basics/table.js";
 import { isFinal } from "../connection/api.js";
 import { shorter } from "../trading/funds.js";
 import { heldParts, HOLD_COLUMNS, keyOfHold, readHolds } from "./held.js";
-import { PagedTable } from "./paged_table.js";
 
 /** @typedef {V1.Balance & {parts: string[]}} SplitBalance */
 
@@ -15,13 +16,12 @@ import { PagedTable } from "./paged_table.js";
 const LINES_INTERVAL_MS = 10_000;
 /** The movements stand below the holds, and must stay within reach. */
 const HOLDS_SHOWN = 10;
-const TURNS = /** @type {[string, string]} */ (["Back", "More"]);
 
 /** `market` is the name of the line's instrument. @type {Record<V1.LedgerLine["cause"], (line: V1.LedgerLine, market: string) => string>} */
 const CAUSES = {
   deposit: () => "Deposit",
-  withdraw: () => "Withdrawal",
-  transfer: ({ amount, other_account: other }) => `Transfer ${amount.startsWith("-") ? "to" : "from"} ${other}`,
+  withdraw: ({ hold_reference: hold }) => (hold === undefined ? "Withdrawal" : `Hold ${hold} captured, withdrawn`),
+  transfer: ({ amount, other_account: other, hold_reference: hold }) => `${hold === undefined ? "Transfer" : `Hold ${hold} captured,`} ${amount.startsWith("-") ? "to" : "from"} ${other}`,
   trade: (_, market) => `Trade in ${market}`,
   fee: ({ amount, order_id: own }, market) => `${amount.startsWith("-") ? (own === undefined ? "Rebate paid" : "Fee") : own === undefined ? "Fee earned" : "Rebate"} in ${market}`,
   settlement: (_, market) => `Payout of ${market}`,
@@ -38,16 +38,27 @@ export class Statement {
   #account = "";
   /** The balances for which the lines were last read, as JSON. */
   #linesOf = "";
+  /** The query whose past balances are shown or being read. */
+  #pastOf = "";
   #isLoading = false;
   #isOutdated = false;
   #asset = element("select", { name: "statement-asset" }, element("option", { value: "" }, "All"));
   #lastDay = element("input", { name: "statement-day", type: "date", min: "1970-01-02", max: "2200-01-01" });
+  #title = element("h3", {}, "Balances");
+  /** @type {Table<V1.PastBalance>} */
+  #past = new Table({
+    columns: [{ title: "Asset", cell: ({ asset }) => element("b", {}, asset) }, { title: "Balance", isNumber: true, cell: ({ balance }) => money(balance) }],
+    key: ({ asset }) => asset,
+    empty: "No money.",
+  });
   #api;
   #balances;
+  #showParts;
   /** @type {PagedTable<V1.Hold>} */
   #own;
   /** @type {PagedTable<V1.Hold>} */
   #incoming;
+  /** @type {PagedTable<V1.LedgerLine>} */
   #lines;
 
   /**
@@ -73,11 +84,12 @@ export class Statement {
       empty: "No money.",
     }));
     const { owner, reference, amount, payee, since, expiry } = HOLD_COLUMNS;
+    const changed = () => this.#showParts();
     /** @param {Column<V1.Hold>} party @returns {PagedTable<V1.Hold>} */
-    const holds = (party) => new PagedTable(api, { columns: [reference, amount, party, since, expiry], key: keyOfHold, actions: ofHold, empty: "No more holds." }, TURNS, () => showParts());
+    const holds = (party) => new PagedTable(api, new Table({ columns: [reference, amount, party, since, expiry], key: keyOfHold, actions: ofHold, empty: "" }), { pageRows: HOLDS_SHOWN, changed });
     [this.#own, this.#incoming] = [holds(payee), holds(owner)];
-    this.#own.pageRows = this.#incoming.pageRows = HOLDS_SHOWN;
-    this.#lines = /** @type {PagedTable<V1.LedgerLine>} */ (new PagedTable(api, {
+    /** @type {Table<V1.LedgerLine>} */
+    const lines = new Table({
       columns: [
         { title: "Date", cell: ({ timestamp }) => showMoment(timestamp) },
         { title: "Cause", cell: (line) => causeOf(line, nameOf(line.symbol ?? "")) },
@@ -87,15 +99,29 @@ export class Statement {
       ],
       key: (line) => `line ${this.#lines.items?.indexOf(line)}`,
       empty: "No money has moved.",
-    }, ["Newer", "Older"], () => showParts()));
+    });
+    this.#lines = new PagedTable(api, lines, { turns: BY_TIME, changed });
     const gap = element("p", { class: "note", hidden: true }, "This node's history begins here. There may be earlier lines.");
-    const filters = [element("label", {}, "Asset", this.#asset), element("label", {}, "Up to", this.#lastDay)];
+    const [byAsset, byDay] = [element("label", {}, "Asset", this.#asset), element("label", {}, "Up to", this.#lastDay)];
     const [own, incoming] = [part("own-holds", "Open holds", [], this.#own.node), part("incoming-holds", "Holds that will pay this account", [], this.#incoming.node)];
-    const showParts = () => {
-      [own.hidden, incoming.hidden, gap.hidden] = [this.#own.isEmpty, this.#incoming.isEmpty, !this.#lines.lacksRest];
+    // The history does not tell what was held on a past day.
+    this.#showParts = () => {
+      const isPast = this.#pastEnd !== null;
+      [own.hidden, incoming.hidden, gap.hidden] = [isPast || this.#own.isEmpty, isPast || this.#incoming.isEmpty, !this.#lines.lacksRest];
+      [this.#balances.node.hidden, this.#past.node.hidden] = [isPast, !isPast];
+      setText(this.#title, isPast ? `Balances at the end of ${DAY.format(new Date(`${this.#lastDay.value}T12:00`))}` : "Balances");
     };
-    this.node = element("div", { class: "statement" }, part("sums", "Balances", [], this.#balances.node), own, incoming, part("lines", "Movements", filters, this.#lines.node, gap));
-    for (const filter of filters) filter.addEventListener("change", () => this.#loadLines(0, this.#linesOf));
+    const sums = part("sums", "Balances", [byDay], this.#balances.node, this.#past.node);
+    sums.querySelector("h3")?.replaceWith(this.#title);
+    this.node = element("div", { class: "statement" }, sums, own, incoming, part("lines", "Movements", [byAsset], this.#lines.node, gap));
+    for (const filter of [byAsset, byDay]) filter.addEventListener("change", () => this.#loadHistory(0, this.#linesOf));
+    changed();
+  }
+
+  /** The end of the chosen day in the reader's time zone. Null without one, or if it is not over. */
+  get #pastEnd() {
+    const end = new Date(`${this.#lastDay.value}T24:00`);
+    return this.#lastDay.validity.valid && end.getTime() <= clusterClock.now() ? end.toISOString() : null;
   }
 
   /** Removes all that is not of this account. @param {string} account */
@@ -103,6 +129,11 @@ export class Statement {
     if (account === this.#account) return;
     this.#account = account;
     this.#balances.show([], LOADING);
+    this.reset();
+  }
+
+  /** Goes back to the newest lines, without a filter. */
+  reset() {
     [this.#asset.value, this.#lastDay.value] = ["", ""];
     for (const table of [this.#own, this.#incoming, this.#lines]) table.clear();
   }
@@ -136,7 +167,7 @@ export class Statement {
     const atLeast = found?.logIndex ?? 0;
     this.#own.load(`/v1/holds?account=${name}`, { atLeast });
     this.#incoming.load(`/v1/holds?to_account=${name}`, { atLeast });
-    this.#loadLines(atLeast, JSON.stringify(found?.balances.map(({ asset, balance }) => [asset, balance])));
+    this.#loadHistory(atLeast, JSON.stringify(found?.balances.map(({ asset, balance }) => [asset, balance])));
     if (this.#asset.options.length === 1) await this.#offerAssets();
   }
 
@@ -150,13 +181,28 @@ export class Statement {
   }
 
   /** @param {number} atLeast @param {string} balances */
-  #loadLines(atLeast, balances) {
+  #loadHistory(atLeast, balances) {
+    const end = this.#pastEnd;
     const query = new URLSearchParams({ account: this.#account });
     if (this.#asset.value !== "") query.set("asset", this.#asset.value);
-    if (this.#lastDay.value !== "" && this.#lastDay.validity.valid) query.set("to_time", new Date(`${this.#lastDay.value}T24:00`).toISOString());
+    if (end !== null) query.set("to_time", end);
+    if (end !== null) this.#loadPast(`account=${encodeURIComponent(this.#account)}&before=${end}`);
     if (balances !== this.#linesOf) this.#lines.expire();
     this.#linesOf = balances;
     this.#lines.load(`/v1/ledger?${query}`, { atLeast, keepMs: LINES_INTERVAL_MS });
+  }
+
+  /** A past balance never changes, so it is read once. @param {string} query */
+  async #loadPast(query) {
+    if (query === this.#pastOf) return;
+    this.#pastOf = query;
+    this.#past.show([], LOADING);
+    try {
+      const answer = await this.#api.getInTheEnd(`/v1/past-balances?${query}`, () => query === this.#pastOf);
+      if (answer !== null) this.#past.show(answer.document);
+    } catch (error) {
+      if (isFinal(error)) this.#past.show([], `Unknown. ${error.code === "not_held" ? "This node's history lacks a part of that time." : inWords(error.code, error.message)}`);
+    }
   }
 
   async #offerAssets() {

@@ -1,8 +1,8 @@
-// The table of balances, the account's total value and profit, and its payouts. The node works out the values.
+// The table of balances, and the account's total value and profit. The node works out the values.
 
 import { known } from "../basics/checks.js";
 import { allOf, byId, element, everyFrame, setText } from "../basics/dom.js";
-import { finalPayout, shorter } from "./funds.js";
+import { shorter } from "./funds.js";
 import { grouped } from "../basics/format.js";
 import { heldParts, readHolds } from "../statement/held.js";
 
@@ -55,21 +55,7 @@ export class BalancesView {
     this.#balances = balances;
     this.#positions = positions;
     [this.#holds, this.#holdsOf] = [null, ""];
-    this.showPayouts([]); // Those of another account.
     this.render();
-  }
-
-  /** @param {V1.PositionSettled[]} settlements The latest first. */
-  showPayouts(settlements) {
-    const rows = settlements.map((settled) => {
-      if (settled.refunded) return element("tr", {}, element("td", { colspan: 3 }, `${settled.symbol} was refunded`));
-      const { result, isCorrected, payout, profit } = finalPayout(settled);
-      const amounts = [payout, profit].map((text) => element("td", { class: "number" }, `${shorter(grouped(text))} ${settled.asset}`));
-      return element("tr", {}, element("td", {}, `${settled.symbol} at ${grouped(result)}${isCorrected ? " (corrected)" : ""}`), ...amounts);
-    });
-    byId("payout-rows").replaceChildren(...rows);
-    byId("payouts").hidden = rows.length === 0;
-    if (rows.length > 0) byId("tab-balances").hidden = false;
   }
 
   /**

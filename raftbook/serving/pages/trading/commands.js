@@ -9,13 +9,15 @@ import { choice, isConfirmed } from "../frame/confirmation.js";
 import { LocalBook } from "../market/book.js";
 import { checkPrice, checkQuantity } from "./order_check.js";
 import { priceWarning, stopWarning } from "./order_estimate.js";
-import { describe, inOwnWords, noteOf, noteOfReport, warningOf } from "./order_notes.js";
+import { describe, inOwnWords, nameOfExit, noteOf, noteOfReport, warningOf } from "./order_notes.js";
 import { isOpen, partText } from "./own_orders.js";
 import { inWords } from "../basics/reasons.js";
 import { toast } from "../basics/toasts.js";
 import { venueRules } from "../basics/venue_rules.js";
 
 const LABELS = { price: "Price", stop_price: "Stop price", quantity: "Quantity" };
+/** For this long after an order was entered, an equal one needs a confirmation. */
+const EQUAL_ORDER_MS = 5_000;
 
 export class Commands {
   #api;
@@ -27,6 +29,8 @@ export class Commands {
   #latestId = "";
   /** The new orders whose outcome is not known yet, as JSON by their ids. @type {Map<string, string>} */
   #unanswered = new Map();
+  /** The same for those that were entered a moment ago. @type {Map<string, string>} */
+  #justEntered = new Map();
   /** The open orders that the ticket tells of, as they were at the log index `since`. @type {{orders: V1.Order[], since: number} | null} */
   #followed = null;
   /** @type {OwnOrders | null} */
@@ -56,14 +60,15 @@ export class Commands {
 
   /**
    * A new order, or with `exits` a list. Every copy of it has the same id, so the exchange executes it once.
-   * It asks first if the same order has no answer yet. Returns whether the answer says that it was accepted.
+   * It asks first if the same order has no answer yet, or was just entered. Returns whether the answer says that it was accepted.
    * @param {NewOrder} command @param {Exit[]} [exits]
    */
   async enter(command, exits = []) {
     const [account, what] = [this.#account(), this.#describe(command)];
     const terms = toJson({ account, ...command });
-    const text = `${what}. The same order has no answer yet, and may still be executed. This would be a second one.`;
-    if ([...this.#unanswered.values()].includes(terms) && !(await isConfirmed({ title: "Send a second order?", text, yes: "Send another", no: "Back" }))) return false;
+    const state = [...this.#unanswered.values()].includes(terms) ? "has no answer yet, and may still be executed" : [...this.#justEntered.values()].includes(terms) && "was entered a moment ago";
+    const text = `${what}. The same order ${state}. This would be a second one.`;
+    if (state && !(await isConfirmed({ title: "Send a second order?", text, yes: "Send another", no: "Back" }))) return false;
     const id = `page-${crypto.randomUUID().replaceAll("-", "").slice(0, 24)}`;
     /** @type {Command} */
     const named = exits.length === 0 ? { ...command, client_order_id: id } : listOf(command, exits, id);
@@ -95,6 +100,8 @@ export class Commands {
       return false;
     }
     const [kind, title, outcome] = asNew(noteOfReport(report, this.#instrumentOf(command.symbol)));
+    if (kind !== "bad") this.#justEntered.set(id, terms);
+    setTimeout(() => this.#justEntered.delete(id), EQUAL_ORDER_MS);
     const how = `${elapsedMs.toFixed(elapsedMs < 10 ? 1 : 0)} ms at ${nameOf(node)}${sent > 1 ? `, sent ${sent} times, executed once` : ""}`;
     conclude(kind, title, `${outcome}${warningOf(report, orders)} (${how})`);
     if (this.#latestId === id) this.#follow(report.orders ?? [known(report.order)], report.log_index ?? 0);
@@ -130,15 +137,25 @@ export class Commands {
     return [order.status, order.trailing_since === undefined, order.filled_quantity, this.#describe(order)].join();
   }
 
-  /** For a partly filled entry order, it first asks whether to keep the exits. @param {V1.Order} order */
+  /**
+   * It asks first if other orders would end too, unless they only wait for an entry order that has not traded.
+   * @param {V1.Order} order
+   */
   async cancel(order) {
     const { account, order_id: id } = order;
-    if (await this.#mayKeepExits(order)) {
+    const others = this.#own?.othersOf(order) ?? [];
+    const hasExits = order.list_id === id && others.some(({ status }) => status === "inactive");
+    if (hasExits && partText(order) !== "" && (await this.#mayKeepExits(order))) {
       const text = `${this.#describe(order)}.${partText(order)} Its exits can start for that part, or be canceled with it.`;
       const chosen = await choice({ title: "Keep the exits?", text, yes: "Cancel them too", no: "Back", other: "Keep the exits" });
       // A quantity that is already filled ends the order, and starts its exits (rule 73). More may have traded meanwhile.
       if (chosen === "other") await this.#change(order, { quantity: (this.#own?.find(id) ?? order).filled_quantity });
       if (chosen !== "yes") return;
+    } else if (others.length > 0 && (!hasExits || partText(order) !== "")) {
+      /** @param {V1.Order} other */
+      const name = (other) => (other.list_type === "oco" ? "other order" : other.order_id === other.list_id ? "entry order" : nameOfExit(other));
+      const text = `${this.#describe(order)}. This also cancels ${others.map((other) => `the ${name(other)} (${this.#describe(other)})`).join(" and ")}.`;
+      if (!(await isConfirmed({ title: "Cancel the whole list?", text, yes: others.length === 1 ? "Cancel both" : "Cancel all three", no: "Back" }))) return;
     }
     const answer = await this.#submit({ op: "cancel", account, order_id: id }, order.symbol, `Cancel: ${this.#describe(order)}`, null, async (lookup) => {
       const now = await this.#reread(order, lookup);
@@ -155,14 +172,8 @@ export class Commands {
     }
   }
 
-  /** @param {V1.Order} order */
-  #exitsOf({ order_id: id }) {
-    return [...(this.#own?.orders.values() ?? [])].filter((each) => each.list_id === id && each.status === "inactive");
-  }
-
   /** Only a read tells the rules of a list. If it fails, the user is asked, and the report tells what happened. @param {V1.Order} order */
   async #mayKeepExits(order) {
-    if (partText(order) === "" || this.#exitsOf(order).length === 0) return false;
     const answer = await this.#api.get(`/v1/orders/${order.order_id}?account=${encodeURIComponent(order.account)}`).catch(() => null);
     return !answer?.document.legacy_rules;
   }

@@ -3,7 +3,7 @@
 
 import { known } from "../basics/checks.js";
 import { formatUnits, parseSigned } from "../basics/format.js";
-import { doubtOfPoint, fits, readNumber } from "../basics/typed_numbers.js";
+import { doubtOfPoint, fits, readNumber, withoutPercent } from "../basics/typed_numbers.js";
 
 /** @typedef {{decimals: number, allows: (unit: string) => boolean}} Kind */
 
@@ -99,7 +99,7 @@ function checkNotional(notional, instrument, errors) {
 
 /** @param {string} text @param {Errors} errors */
 function checkTrailing(text, errors) {
-  const units = checkNumber(text, { decimals: PERCENT_DECIMALS, allows: () => false }, "trailingPercent", errors);
+  const units = checkNumber(withoutPercent(text), { decimals: PERCENT_DECIMALS, allows: () => false }, "trailingPercent", errors);
   if (units === null || units < HUNDRED_PERCENT) return units;
   errors.trailingPercent = "Must be below 100";
   return null;

@@ -440,16 +440,16 @@ export class Ticket {
   }
 
   #summary() {
-    const { side, type, price, quantity } = this.#read();
+    const { side, type, price, stopPrice, quantity } = this.#read();
     const verb = side === "buy" ? "Buy" : "Sell";
     const goods = this.#goods;
     if (this.#spend !== null) return `${verb} ${goods} for ${showAmount(this.#spend, known(this.#costs).quote)}`;
     const count = typedQuantity(quantity, this.#instrument);
     const what = count === null ? goods : `${readNumber(quantity).number} ${goods}`;
     if (type === "market") return `${verb} ${what} at market`;
-    if (type === "stop") return `${verb} ${what} on stop`;
-    const units = typedPrice(price, this.#instrument);
-    return units === null ? `${verb} ${what}` : `${verb} ${what} at ${this.#instrument.withQuote(this.#instrument.showPrice(units))}`;
+    const [has, limit, stop] = [fieldsOf(type), ...[price, stopPrice].map((text) => typedPrice(text, this.#instrument))];
+    const at = has.price && limit !== null ? ` at ${this.#instrument.withQuote(this.#instrument.showPrice(limit))}` : "";
+    return `${verb} ${what}${at}${has.stopPrice ? ` on stop${stop === null ? "" : ` ${this.#instrument.showPrice(stop)}`}` : ""}`;
   }
 
   /** The button names the exits, since a small screen may not show their fields. */

@@ -84,12 +84,27 @@ function estimateMarket({ side, quantity }, instrument, book) {
  */
 export function priceWarning(draft, instrument, book, isTooFar = isFar) {
   const { side, type, price } = draft;
+  const early = type.startsWith("stop") ? earlyStopWarning(draft, instrument, book, isTooFar) : null;
+  if (early !== null) return early;
   const reference = type === "stop_limit" ? triggerOf(draft, instrument, book) : marketOf(side, instrument, book);
   if (price === null || reference === null) return null;
   const text = () => `This price is ${comparison(price, reference, instrument)}.`;
   if (isTooFar(side, price, reference[0], instrument)) return text();
   const cannotTrade = type === "stop_limit" && isTooFar(side === "buy" ? "sell" : "buy", price, reference[0], instrument);
   return cannotTrade ? `${text()} The order cannot ${side} there.` : null;
+}
+
+/**
+ * A stop price that the book has passed by far, though no trade has. The exchange takes such a stop, and the next trade runs it.
+ * @param {Omit<Draft, "quantity">} draft @param {Instrument} instrument @param {LocalBook} book @param {typeof isFar} isTooFar
+ */
+function earlyStopWarning(draft, instrument, book, isTooFar) {
+  const { side, stopPrice, trailing, trigger = side === "buy" ? "above" : "below" } = draft;
+  const { best } = oppositeOf(side, book);
+  /** @type {Reference | null} */
+  const market = book.lastPrice === null && best !== null ? [best, side === "buy" ? "the best ask" : "the best bid"] : marketOf(side, instrument, book);
+  if (stopPrice === null || market === null || trailing || isReached(draft, book) || !isTooFar(trigger === "above" ? "sell" : "buy", stopPrice, market[0], instrument)) return null;
+  return `The stop price is ${comparison(stopPrice, market, instrument)}. The next trade there triggers the order.`;
 }
 
 /**

@@ -40,7 +40,7 @@ export function describe({ side, quantity, spend, symbol, price, stop_price: sto
  */
 export function noteOf(order, instrument, trades, exits = []) {
   const [terms, traded] = [`${describe(order, instrument)}.`, tradedText(order, trades, instrument)];
-  const why = isOpen(order) || order.status === "filled" || order.reason === undefined ? null : inWords(order.reason);
+  const why = isOpen(order) || order.status === "filled" || order.reason === undefined || order.reason === "replaced_to_zero" ? null : inWords(order.reason);
   /** @param {V1.Order} exit */
   const share = (exit) => (isOpen(exit) && !isOpen(order) && order.status !== "filled" ? `, for ${grouped(exit.leaves_quantity)}` : "");
   const others = exits.map((exit) => `The ${nameOfExit(exit)} ${EXIT_WORDS[exit.status] ?? `is ${exit.status}`}${share(exit)}.`);
@@ -88,7 +88,7 @@ export function warningOf({ warning }, orders) {
 }
 
 /** @param {Exit} exit */
-function nameOfExit({ order_type: type }) {
+export function nameOfExit({ order_type: type }) {
   return type?.startsWith("stop") ? "stop loss" : "take profit";
 }
 

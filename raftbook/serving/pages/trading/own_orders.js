@@ -5,16 +5,14 @@ import { formatUnits, grouped, unitsOf } from "../basics/format.js";
 /** @typedef {(symbol: string, one: string, other: string, sign: bigint) => string} AddDecimals */
 
 const OPEN = new Set(["open", "untriggered", "inactive"]);
-const FILLS_KEPT = 500;
+const FILLS_KEPT = 200;
 const ENDED_KEPT = 500;
 
 export class OwnOrders {
   /** Open orders by id, each as GET /v1/orders has it. @type {Map<number, V1.Order & {enteredAt?: number}>} */
   orders = new Map();
-  /** The latest first. @type {Fill[]} */
+  /** The last ones of the feed, the latest first. @type {Fill[]} */
   fills = [];
-  /** What the table of fills says while the earlier ones are missing. Null once they are there. @type {string | null} */
-  pastProblem = "Loading …";
   /** Where the stops that trail would run now, by order id. No feed tells it. @type {Map<number, string | undefined>} */
   triggerPrices = new Map();
   /** Why trades were taken back, by trade id, as far as it is known. @type {Map<number, string>} */
@@ -67,15 +65,13 @@ export class OwnOrders {
   }
 
   /**
-   * Adds fills of the history, as GET /v1/fills has them: the latest first.
-   * @param {V1.Fill[]} fills
+   * A page of the history's fills, the latest first. The first page also gets those that only the feed has told so far.
+   * @param {V1.Fill[]} page @param {boolean} isFirst @returns {Fill[]}
    */
-  addPast(fills) {
-    this.pastProblem = null;
-    this.noteBusts(fills.filter((fill) => fill.corrected));
-    const known = new Set(this.fills.map(nameOf));
-    const past = fills.map((fill) => ({ ...fill, role: fill.liquidity, corrected: fill.corrected || this.explanations.has(fill.trade_id) })).filter((fill) => !known.has(nameOf(fill)));
-    this.fills = [...this.fills, ...past].sort((one, other) => other.trade_id - one.trade_id).slice(0, FILLS_KEPT);
+  withPast(page, isFirst) {
+    const past = page.map((fill) => ({ ...fill, role: fill.liquidity, corrected: fill.corrected || this.explanations.has(fill.trade_id) }));
+    const names = new Set(past.map(nameOf));
+    return [...this.fills.filter((fill) => isFirst && fill.trade_id >= (page[0]?.trade_id ?? 0) && !names.has(nameOf(fill))), ...past];
   }
 
   /** @param {Pick<V1.Fill, "order_id" | "trade_id" | "quantity">[]} fills The fills of busted trades. */
@@ -109,6 +105,11 @@ export class OwnOrders {
     this.#ended.set(order.order_id, order);
     const [oldest] = this.#ended.keys();
     if (this.#ended.size > ENDED_KEPT) this.#ended.delete(oldest);
+  }
+
+  /** The other open orders of an order's list. @param {V1.Order} order */
+  othersOf({ order_id: id, list_id: list }) {
+    return list === undefined ? [] : [...this.orders.values()].filter((each) => each.list_id === list && each.order_id !== id);
   }
 
   /**

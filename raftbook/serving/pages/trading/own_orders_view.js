@@ -1,10 +1,10 @@
-// The tables of open orders and fills, with the buttons to cancel and change orders.
+// The table of open orders, with the buttons to cancel and change them, and the tabs of their panel.
 
 import { known } from "../basics/checks.js";
 import { byId, element, everyFrame, icon, setText } from "../basics/dom.js";
 import { grouped, parseUnits, shareOf, showMoment } from "../basics/format.js";
-import { inWords, timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
-import { shorter } from "./funds.js";
+import { timeInForceInWords, TYPE_WORDS } from "../basics/reasons.js";
+import { Pages } from "../basics/table.js";
 
 /** @typedef {ReturnType<typeof makeRow>} Row */
 
@@ -13,18 +13,16 @@ import { shorter } from "./funds.js";
  * @property {(order: V1.Order) => Promise<void>} cancel
  * @property {(order: V1.Order, typed: TypedChange) => Promise<boolean>} replace
  * @property {() => void} cancelAll
- * @property {() => void} loadEnded Loads the past orders, if their tab is open.
- * @property {(fill: Fill) => void} saveReceipt
+ * @property {() => void} tabChanged
  */
-
-const MOST_ROWS = 200;
 
 export class OwnOrdersView {
   /** @type {OwnOrders | null} */
   #orders = null;
   /** @type {Map<number, Row>} */
   #rows = new Map();
-  #fillsShown = "";
+  #symbol = "";
+  #pages = new Pages(() => this.#render());
   #body = byId("order-rows");
   #actions;
   #instrumentOf;
@@ -35,21 +33,44 @@ export class OwnOrdersView {
     this.#instrumentOf = instrumentOf;
     this.render = everyFrame(() => this.#render());
     byId("cancel-all").addEventListener("click", () => actions.cancelAll());
+    byId("only-market").addEventListener("change", () => {
+      this.#pages.page = 0;
+      this.render();
+    });
+    byId("orders-foot").append(this.#pages.turns.node);
     this.#startTabs();
   }
 
   /** @param {OwnOrders} orders */
   show(orders) {
     this.#orders = orders;
-    this.#fillsShown = "";
-    this.showEnded([], "Loading …"); // Those of another account.
-    this.#actions.loadEnded();
+    this.#pages.page = 0;
     this.render();
+  }
+
+  /** @param {string} symbol The chosen market. */
+  showMarket(symbol) {
+    this.#symbol = symbol;
+    setText(byId("only-market-text"), `Only ${symbol}`);
+  }
+
+  /** The market to which the table is narrowed, or null. */
+  get onlyMarket() {
+    return byId("only-market").checked ? this.#symbol : null;
+  }
+
+  /** The open orders of all pages. */
+  get listed() {
+    const only = this.onlyMarket;
+    return [...(this.#orders?.orders.values() ?? [])].filter(({ symbol }) => only === null || symbol === only);
   }
 
   #render() {
     if (this.#orders === null) return;
-    const orders = [...this.#orders.orders.values()].sort(latestFirst).slice(0, MOST_ROWS);
+    const [all, listed, only] = [[...this.#orders.orders.values()], this.listed, this.onlyMarket];
+    // A row that is being changed stays, even if new orders push it off the page.
+    const edited = all.filter((order) => this.#rows.get(order.order_id)?.editing);
+    const orders = [...new Set([...this.#pages.of(listed.sort(latestFirst)), ...edited])].sort(latestFirst);
     const shown = new Set(orders.map((order) => order.order_id));
     for (const [id, row] of this.#rows) {
       if (shown.has(id)) continue;
@@ -62,12 +83,12 @@ export class OwnOrdersView {
       row.toggleAttribute("data-follows", order.list_id !== undefined && order.list_id === orders[index - 1]?.list_id);
       if (this.#body.children[index] !== row) this.#body.insertBefore(row, this.#body.children[index] ?? null);
     });
-    setText(byId("open-count"), String(this.#orders.orders.size));
-    byId("cancel-all").disabled = this.#orders.orders.size === 0;
+    setText(byId("open-count"), grouped(all.length));
+    byId("cancel-all").disabled = listed.length === 0;
+    known(byId("only-market").parentElement).hidden = only === null && all.every(({ symbol }) => symbol === this.#symbol);
     const empty = byId("orders-empty");
     empty.hidden = orders.length > 0;
-    setText(empty, this.#orders.problem ?? (this.#orders.position === null ? "Loading …" : "No open orders"));
-    this.#renderFills(this.#orders);
+    setText(empty, this.#orders.problem ?? (this.#orders.position === null ? "Loading …" : `No open orders${only === null ? "" : ` in ${only}`}`));
   }
 
   /** @param {V1.Order} order */
@@ -110,7 +131,7 @@ export class OwnOrdersView {
     const share = shareOf(parseUnits(order.filled_quantity, decimals) ?? 0n, parseUnits(order.quantity, decimals) ?? 1n);
     if (row.share !== share) row.bar.style.setProperty("--share", String(share));
     row.share = share;
-    setText(parts.force, order.post_only ? `${order.time_in_force.toUpperCase()} · post only` : order.time_in_force.toUpperCase());
+    setText(parts.force, `${lifeOf(order)}${order.post_only ? " · post only" : ""}`);
     parts.force.title = timeInForceInWords(order.time_in_force, this.#instrumentOf(order.symbol)) ?? "";
     setText(parts.status, statusOf(order));
   }
@@ -161,72 +182,6 @@ export class OwnOrdersView {
     first.select();
   }
 
-  /** @param {Fill} fill */
-  #receiptButton(fill) {
-    const button = element("button", { type: "button", class: "quiet", title: "Save a receipt that the voters have signed" }, "Receipt");
-    button.addEventListener("click", () => this.#actions.saveReceipt(fill));
-    return button;
-  }
-
-  /** A trade names the fee's asset only if that is not the quote asset. @param {Fill} fill */
-  #feeOf({ fee, fee_asset: asset, symbol }) {
-    return fee === undefined ? "" : `${shorter(grouped(fee))} ${asset ?? this.#instrumentOf(symbol)?.quoteAsset ?? ""}`;
-  }
-
-  /** @param {OwnOrders} orders */
-  #renderFills({ fills, explanations, problem, pastProblem }) {
-    setText(byId("fill-count"), pastProblem === null ? String(fills.length) : "…");
-    byId("fills-empty").hidden = fills.length > 0;
-    setText(byId("fills-empty"), problem ?? pastProblem ?? "No fills yet");
-    // New fills come first, and past ones last.
-    const shown = `${fills[0]?.trade_id} ${fills.length} ${fills.filter((fill) => fill.corrected).length} ${explanations.size}`;
-    if (shown === this.#fillsShown) return;
-    this.#fillsShown = shown;
-    byId("fill-rows").replaceChildren(
-      ...fills.slice(0, MOST_ROWS).flatMap((fill) => [
-        element(
-          "tr",
-          { "data-corrected": fill.corrected },
-          element("td", { class: "soft" }, showMoment(fill.timestamp)),
-          element("td", {}, element("b", {}, fill.symbol)),
-          element("td", { class: `${fill.side}-text` }, fill.side === "buy" ? "Bought" : "Sold"),
-          element("td", { class: "number" }, grouped(fill.price)),
-          element("td", { class: "number" }, grouped(fill.quantity)),
-          element("td", { class: "number of-fee" }, this.#feeOf(fill)),
-          element("td", { class: "soft" }, fill.auction ? "Auction" : fill.role === "maker" ? "Maker" : "Taker"),
-          element("td", { class: "number soft" }, String(fill.order_id)),
-          element("td", { class: "number soft of-trade" }, String(fill.trade_id)),
-          element("td", { class: "number" }, this.#receiptButton(fill)),
-        ),
-        ...(fill.corrected ? [explanationRow(explanations.get(fill.trade_id))] : []),
-      ]),
-    );
-  }
-
-  /**
-   * `orders` have ended, the latest first, as GET /v1/orders?status=closed has them. `empty` stands in place of none.
-   * @param {V1.EndedOrder[]} orders
-   */
-  showEnded(orders, empty = "No past orders") {
-    setText(byId("ended-empty"), empty);
-    byId("ended-empty").hidden = orders.length > 0;
-    byId("ended-rows").replaceChildren(
-      ...orders.map((order) =>
-        element(
-          "tr",
-          {},
-          element("td", { class: "soft" }, showMoment(order.ended_at)),
-          element("td", {}, element("b", {}, order.symbol)),
-          element("td", { class: `${order.side}-text` }, order.side === "buy" ? "Buy" : "Sell"),
-          element("td", { class: "number" }, pricesOf(order)),
-          element("td", { class: "number" }, `${grouped(order.filled_quantity)} of ${grouped(order.quantity)}`),
-          element("td", { class: "number" }, order.average_price === undefined ? "" : grouped(order.average_price)),
-          element("td", { class: "soft" }, endOf(order, this.#orders?.bustedOf(order) ?? null)),
-        ),
-      ),
-    );
-  }
-
   #startTabs() {
     const tabs = ["tab-open", "tab-fills", "tab-ended", "tab-balances"].map((id) => byId(id));
     /** @param {HTMLElement} chosen */
@@ -236,7 +191,7 @@ export class OwnOrdersView {
         tab.tabIndex = tab === chosen ? 0 : -1;
         byId(known(tab.getAttribute("aria-controls"))).hidden = tab !== chosen;
       }
-      this.#actions.loadEnded();
+      this.#actions.tabChanged();
     };
     for (const tab of tabs) {
       tab.addEventListener("click", () => choose(tab));
@@ -253,23 +208,14 @@ export class OwnOrdersView {
 }
 
 /** @param {V1.Order} order @param {string} [trigger] The price at which a stop that trails would run now. */
-function pricesOf({ price, stop_price: stop, trailing_percent: trailing, status }, trigger) {
+export function pricesOf({ price, stop_price: stop, trailing_percent: trailing, status }, trigger) {
   const runs = status === "untriggered" && trigger && `runs at ${grouped(trigger)}`;
   return [price && grouped(price), stop && `stop ${grouped(stop)}`, trailing && `trailing ${trailing}%`, runs].filter(Boolean).join(" · ") || "Market";
 }
 
-/** @param {V1.EndedOrder} order @param {string | null} busted */
-function endOf({ reason, filled_quantity: filled }, busted) {
-  const why = reason === undefined ? null : inWords(reason);
-  if (busted === null) return why ?? "Filled";
-  const part = busted === filled ? "Busted" : `${grouped(busted)} busted`;
-  return why === null ? part : `${part}. ${why}`;
-}
-
-/** @param {string | undefined} explanation */
-function explanationRow(explanation) {
-  const words = explanation === undefined ? ["Busted"] : ["Busted: ", element("bdi", {}, explanation)];
-  return element("tr", { class: "explanation" }, element("td", { colspan: 10 }, ...words));
+/** The time in force, or the expiry that was chosen. @param {V1.Order} order */
+export function lifeOf({ time_in_force: name, expire_time: time }) {
+  return name === "gtd" && time !== undefined ? `Until ${showMoment(time)}` : name.toUpperCase();
 }
 
 /**
