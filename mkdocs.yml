@@ -115,6 +115,7 @@ nav:
       - Markets:
           - prediction-market.md
           - power.md
+          - firms.md
           - money.md
           - schedules.md
           - contracts.md

@@ -210,10 +210,11 @@ async def _limits_of(
 def exchange_of(view: MarketView, now: int = 0) -> Exchange:
     """Builds a local exchange from `view`. Own orders are complete; other accounts' have only their visible part."""
     exchange = Exchange(feature_level=view.feature_level)
+    terms = [name for name in AddInstrument._fields if name != "status"]
     additions = (
         *(command_from_fields("add_asset", asset) for asset in view.assets),
         *(
-            command_from_fields("add_instrument", {name: one[name] for name in AddInstrument._fields if name in one})
+            command_from_fields("add_instrument", {name: one[name] for name in terms if name in one})
             for one in view.instruments
         ),
         *(

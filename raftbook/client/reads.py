@@ -39,6 +39,7 @@ lazy from raftbook.client.values.documents import (
     Account,
     AccountSummary,
     AccountValue,
+    Act,
     Adjustment,
     ApiKey,
     Asset,
@@ -79,6 +80,7 @@ DIGEST_WAIT_S: Final = 600.0
 ORDERS_PER_PAGE: Final = 10_000
 DEFAULT_DEPTHS: Final = {2: 5_000, 3: 25_000}
 """The most rows that a node returns for each side of a book, by market data level."""
+ACTS_PER_PAGE: Final = 500
 PAST_BALANCES_WAIT_S: Final = 60.0
 DRY_RUN_ROWS: Final = 1_000_000
 _ROW_TYPES: Final = {"fills": "Fill", "orders": "Order", "trades": "Trade", "ledger": "LedgerLine", "holds": "Hold"}
@@ -606,6 +608,35 @@ class Reads(Connected):
     async def keys(self, **read: Unpack[ReadOptions]) -> Table[ApiKey]:
         """Returns all API keys by time of creation, revoked ones too. Requires an admin key."""
         return documents_of(await self._connection.read("/v1/keys", read), "ApiKey")
+
+    async def key_activity(
+        self,
+        key_id: str,
+        *,
+        from_time: TimeLike | None = None,
+        to_time: TimeLike | None = None,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Act]:
+        """Returns all that a key did in a period, oldest first. The times are as in `fills`. Requires an admin key."""
+        path = f"/v1/keys/{quoted(key_id=key_id)}/activity"
+        ask = partial(self._connection.read, path, **times(from_time=from_time, to_time=to_time))
+        return table_of("Act", await paging.history_rows(ask, read, None, None, ACTS_PER_PAGE))
+
+    async def sent_by(
+        self,
+        *,
+        order_id: int | None = None,
+        account: AccountLike = UNSET,
+        reference: IdLike | UnsetType = UNSET,
+        owner: AccountLike = UNSET,
+        **read: Unpack[ReadOptions],
+    ) -> Table[Act]:
+        """Returns which keys placed, replaced and canceled an order, or sent the payment with this `reference`.
+
+        The oldest act comes first. `owner` is as in `transfers`. A payee gets the ProblemError `unknown_payment`.
+        """
+        ask = self._ask("/v1/sent-by", account, order_id=number_text(order_id), **_payment(reference, owner))
+        return table_of("Act", await paging.rows(ask, read, size=ACTS_PER_PAGE))
 
     async def tickers(
         self, *, symbol: str | None = None, ended: int | None = None, **read: Unpack[ReadOptions]

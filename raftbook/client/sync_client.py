@@ -281,6 +281,8 @@ class SyncClient(Blocking[RaftbookClient], NamesRightCall):
     balances = blocking(RaftbookClient.balances)
     ranking = blocking(RaftbookClient.ranking)
     keys = blocking(RaftbookClient.keys)
+    key_activity = blocking(RaftbookClient.key_activity)
+    sent_by = blocking(RaftbookClient.sent_by)
     tickers = blocking(RaftbookClient.tickers)
     cluster = blocking(RaftbookClient.cluster)
     node = blocking(RaftbookClient.node)

@@ -23,6 +23,7 @@ Each file imports only files that are listed below it, except for two types that
     corrections/adjustments.py        corrections and dividends: a plan of money movements, applied atomically
     corrections/broken_trades.py      the last price and the stops after a trade was taken back
 
+    markets/instruments.py            `add_instrument`
     markets/questions.py              questions with several answers
     markets/contracts.py              `settle`, and paying the holders
     markets/archive.py                retires the books of ended instruments, and packs them later

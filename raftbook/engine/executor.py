@@ -33,10 +33,10 @@ from raftbook.engine.ledger.references import waive_references
 from raftbook.engine.ledger.transfers import transfer
 from raftbook.engine.markets.archive import review_books
 from raftbook.engine.markets.contracts import pay_holders, settle
+from raftbook.engine.markets.instruments import add_instrument
 from raftbook.engine.markets.questions import add_question, edit_question, settle_question
 from raftbook.engine.markets.schedules import plan_touched, set_schedule
 from raftbook.engine.markets.trading_status import (
-    add_instrument,
     clear_book,
     set_fees,
     set_limits,
@@ -63,6 +63,7 @@ from raftbook.vocabulary.codes import (
     REPLACE_ORDER,
 )
 from raftbook.vocabulary.command_bytes import (
+    CONTROL_TYPE,
     WITH_ANSWERS,
     WITH_RECORDS,
     decode_command,
@@ -126,10 +127,13 @@ from raftbook.vocabulary.commands import (
 )
 from raftbook.vocabulary.conversion import converted, converted_entry
 from raftbook.vocabulary.entry_bytes import RunPlaces, read_entry
-from raftbook.vocabulary.execution import EntryResult, Execution
+from raftbook.vocabulary.execution import EntryResult, Execution, KeyRun
+from raftbook.vocabulary.key_bytes import NO_KEY, UNKNOWN_KEY, after_mark, is_for_all_accounts
 from raftbook.vocabulary.stamp_bytes import STAMP_BYTES, is_stamped
 from raftbook.vocabulary.stamps import Stamped
 from raftbook.vocabulary.types import (
+    CONFIGURATION_ORIGIN,
+    KEYS_LEVEL,
     LEDGER_LEVEL,
     MAX_INTEGER,
     NEWEST_LEVEL,
@@ -144,6 +148,7 @@ from raftbook.vocabulary.types import (
 )
 
 _CHECK_THEIR_TIME: Final = [row.kind for row in TABLE if Trait.LATE_REPEATS in row.traits]
+_IS_KEPT: Final = {row.kind: row.kind is Hold or (row.role is Role.ADMIN and row.kind is not Tick) for row in TABLE}
 _place: Final = attrgetter("place")
 
 
@@ -213,7 +218,7 @@ _OTHER_COMMANDS: Final[dict[type[Command], Callable[..., None]]] = {
 class Executor(StateReads):
     """The methods of `Exchange` that execute log entries."""
 
-    __slots__ = ("_is_cut", "_is_divisible", "_owes_command")
+    __slots__ = ("_is_cut", "_is_divisible", "_key", "_keys", "_owes_command")
 
     def __init__(self, closed_orders_kept: int, most_keys: int, feature_level: int) -> None:
         super().__init__(closed_orders_kept, most_keys, feature_level)
@@ -221,6 +226,9 @@ class Executor(StateReads):
         self._is_cut = False
         self._owes_command = False
         """Whether the next command is the entry's first, which runs even if the timers have used up the work limit."""
+        self._key = UNKNOWN_KEY
+        """The key of the commands since the last of the entry's `_keys`."""
+        self._keys: list[KeyRun] = []
 
     def _choose_rules(self) -> None:
         registry = self.registry
@@ -346,13 +354,31 @@ class Executor(StateReads):
         self.writer.end_command(None)
         self.writer.end_run(NO_ORIGIN, 0, 1)
 
+    def _end_key_run(self, count: int, command: bytes = b"") -> None:
+        if count > (self._keys[-1][0] if self._keys else 0):
+            self._keys.append((count, self._key, command))
+
+    def _use_key(self, key: bytes) -> None:
+        if key != self._key:
+            self._end_key_run(self.writer.event_count)
+            self._key = key
+
+    def _keep_command(self, is_hold: bool = False) -> None:
+        """Gives the command that has just run to the history, since no stored event shows what it did."""
+        request, writer = self.request, self.writer
+        if self._key != UNKNOWN_KEY and (is_hold or self._key != NO_KEY):
+            self._end_key_run(writer.event_count - writer.command_event_count)
+            self._end_key_run(writer.event_count, request.raw[request.begin : request.end])
+
     def _conclude(self) -> EntryResult:
+        self._use_key(UNKNOWN_KEY)
         if (self.timetable.is_used or self.writer.auctions) and self._after_commands():
             self._end_without_command()
         review_books(self)
         self._drop_idle_accounts()
         result = self.writer.end()
         result.is_cut = self._is_cut
+        result.keys, self._keys = self._keys, result.keys
         return result
 
     def _drop_idle_accounts(self) -> None:
@@ -397,11 +423,17 @@ class Executor(StateReads):
         count: i64 = 0
         writer = self.writer
         at: i64 = run.ends[first - 1] if first else run.begin
+        unmarked = NO_KEY if run.origin == CONFIGURATION_ORIGIN else UNKNOWN_KEY
+        level = self.request.level
         for end in run.ends[first:]:
             if self._cut_if_spent():
                 break
             begin = at + HEAD_SIZES[raw[at]]
             at = end
+            if level.number >= KEYS_LEVEL:
+                after = after_mark(raw, begin, at)
+                self._use_key(raw[begin + 1 : after] if after > begin else unmarked)
+                begin = after
             writer.end_command(self._execute_bytes(raw, begin, at, count))
             count += 1
         return count
@@ -450,7 +482,11 @@ class Executor(StateReads):
         if number == REPLACE_ORDER:
             return replace_order(self, request)
         if self.feature_level >= SESSIONS_LEVEL and is_of_session(request.raw, request.begin, request.end):
-            return execute_for_session(self, self.sessions, request.raw, request.begin, request.end)
+            is_control = request.raw[request.begin + 3] == CONTROL_TYPE
+            named = execute_for_session(self, self.sessions, request.raw, request.begin, request.end)
+            if is_control:
+                self._keep_command()
+            return named
         command = request.command()
         if self.feature_level < VENUE_LEVEL and getattr(command, "status", None) is TradingStatus.ENDED:
             command = Malformed(no_word("status"))  # The command came as an object, so no decoder checked it.
@@ -467,6 +503,8 @@ class Executor(StateReads):
             self.refuse(Reason.SUBMISSION_EXPIRED, None, book)
         else:
             _OTHER_COMMANDS[type(command)](self, command)
+            if _IS_KEPT[type(command)] or (isinstance(command, CancelAfter) and is_for_all_accounts(self._key)):
+                self._keep_command(isinstance(command, Hold))
         return None
 
     def _execute_malformed(self, command: Malformed) -> None:

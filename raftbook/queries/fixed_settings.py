@@ -5,7 +5,8 @@ from typing import Final
 
 from raftbook.vocabulary.commands import AddInstrument, SetFees, SetLimits
 
-FIXED: Final = tuple(name for name in AddInstrument._fields if name not in (*SetLimits._fields, *SetFees._fields))
+_CHANGING: Final = (*SetLimits._fields, *SetFees._fields, "end_time", "status")
+FIXED: Final = tuple(name for name in AddInstrument._fields if name not in _CHANGING)
 FIXED_DECIMALS: Final = (
     "an asset's decimals cannot change once it is in use; `raftbook asset add` corrects an unused asset; otherwise add "
     "one with a new name, to which orders and balances do not move"

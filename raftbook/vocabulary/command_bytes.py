@@ -36,6 +36,7 @@ from raftbook.vocabulary.commands import (
     Release,
     ReplaceOrder,
     SessionCommand,
+    SessionControl,
     SessionLogon,
     SessionRequest,
     SettleQuestion,
@@ -57,6 +58,7 @@ from raftbook.vocabulary.fields import (
     Word,
     fields_of,
 )
+from raftbook.vocabulary.key_bytes import after_mark
 from raftbook.vocabulary.layouts import layout_of, stored
 from raftbook.vocabulary.payment_bytes import read_payment
 from raftbook.vocabulary.records import MONEY_AMOUNT, HoldRecord, Leg
@@ -244,6 +246,7 @@ _SESSION_TYPES: Final = {kind: number for number, kind in enumerate(_SESSION_CLA
 _SESSION_FIELDS: Final = [fields_of(kind) for kind in _SESSION_CLASSES]
 REQUEST_HEAD: Final = encode_item([COMMAND_VERSION, _SESSION_TYPES[SessionRequest], *SessionRequest._fields])[:4]
 """The first bytes of every encoded SessionRequest."""
+CONTROL_TYPE: Final = _SESSION_TYPES[SessionControl]
 _ONE_BYTE_FOLLOWS: Final = 0x18
 """The first byte of an integer from 24 to 255."""
 
@@ -287,7 +290,11 @@ def is_of_session(raw: bytes, begin: i64, end: i64) -> bool:
 
 
 def decode_logged(raw: bytes) -> LoggedCommand:
-    """As `decode_command`, but also for stamped and session commands. Use it for the log, never for client input."""
+    """As `decode_command`, but also for stamped and session commands. Use it for the log, never for client input.
+
+    It leaves out the key's mark, which changes no result.
+    """
+    raw = raw[after_mark(raw, 0, len(raw)) :]
     return decode_stamped(raw) if is_stamped(raw, 0, len(raw)) else _decode_unstamped(raw)
 
 

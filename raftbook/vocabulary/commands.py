@@ -281,6 +281,8 @@ class AddInstrument(NamedTuple):
     title: Annotated[str, TITLE, Added(4, "The instrument's display name.")] | None = None
     self_trades: Annotated[SelfTrades, Word(SelfTrades), _SELF_TRADES] | None = None
     max_position: Annotated[Number, _MAX_POSITION, Added(6)] | None = None
+    end_time: Annotated[Time, Added(11, "The time at which trading ends for good.")] | None = None
+    status: Annotated[StatusAfterAuction, Added(11, "The first status. Default: trading.")] | None = None
 
 
 class SetStatus(NamedTuple):
@@ -892,7 +894,7 @@ FIELD_COUNTS: Final[dict[type[Command], dict[int, int]]] = {
     NewOrder: {10: 1, 14: 1, FROZEN_FIELDS: 3, **dict(enumerate(TAIL_LEVELS, FROZEN_FIELDS + 1))},
     ReplaceOrder: {6: 1, 9: 1, 10: 9},
     NewList: {6: 1, 7: 9},
-    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6},
+    AddInstrument: {6: 1, 13: 1, 19: 3, 20: 4, 23: 4, 24: 5, 25: 6, 27: 11},
     SetLimits: {9: 1, 10: 6},
     AddQuestion: {10: 1, 12: 7},
     SettleQuestion: {4: 1, 5: 7},

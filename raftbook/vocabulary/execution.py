@@ -47,6 +47,13 @@ QUEUE_CHANGE: Final = Struct("<6q")
 6. the number of orders in the queue.
 """
 
+KeyRun = tuple[int, bytes, bytes]
+"""Consecutive events of an entry that the commands of one key have caused. The first run begins with the entry.
+
+It has the number of the entry's events up to its end, and the key (key_bytes.py). A command that the history keeps
+has a run of its own, with its bytes as the third item.
+"""
+
 
 @final
 class Touched:
@@ -133,6 +140,7 @@ class EntryResult:
         "filled",
         "filled_count",
         "is_cut",
+        "keys",
         "log_index",
         "marks",
         "orders",
@@ -153,6 +161,7 @@ class EntryResult:
         self.marks = b""
         self.runs: list[ExecutedRun] = []
         self.touched: list[Touched] = []
+        self.keys: list[KeyRun] = []
         self.is_cut = False
         """Whether the entry is a DivisibleEntry that skipped commands."""
         self.tape = b""

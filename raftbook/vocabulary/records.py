@@ -197,6 +197,11 @@ class KeyRecord(NamedTuple):
     created_at: Time
     revoked_at: Time | None = None
 
+    @property
+    def only_account(self) -> str | None:
+        """The account, if the key is for exactly one. A trader's command without an account is for this one."""
+        return self.accounts[0] if len(self.accounts) == 1 and self.accounts[0] != ALL_ACCOUNTS else None
+
     def is_for(self, account: str) -> bool:
         """Whether the key may use this account. O(its accounts)."""
         return account in self.accounts or ALL_ACCOUNTS in self.accounts

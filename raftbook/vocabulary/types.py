@@ -95,8 +95,11 @@ MOST_NODES: Final = 100
 MOST_VOTERS: Final = 9
 """The most voters in a cluster. Each one adds a disk and a link to wait for; nine survive the loss of any four."""
 
-NEWEST_LEVEL: Final = 10
+NEWEST_LEVEL: Final = 11
 """The newest feature level that this release knows. engine/SEMANTICS.md says what each level adds."""
+
+KEYS_LEVEL: Final = 11
+"""From this feature level on, the log and the history say which API key sent a command."""
 
 ESCROW_LEVEL: Final = 10
 """From this feature level on, a list of transfers can change holds, and no young refusal is forgotten."""
@@ -267,6 +270,9 @@ SECOND_NS: Final = 1_000_000_000
 DAY_S: Final = 86_400
 DAY_NS: Final = 24 * 60 * 60 * 1_000_000_000
 """Without a schedule, a `day` order expires when the next day begins in UTC, at a multiple of this."""
+
+CONFIGURATION_ORIGIN: Final = "configuration"
+"""The origin of the commands that come from the configuration, and not from a node."""
 
 NO_ORIGIN: Final = ""
 """The origin of an execution that no submission caused: orders that expired, or new indications of auctions."""

@@ -1,4 +1,4 @@
-"""`raftbook fills`, `raftbook settlements`, `raftbook transfers` and `raftbook history …`."""
+"""`raftbook fills`, `raftbook sent-by`, `raftbook settlements`, `raftbook transfers` and `raftbook history …`."""
 
 import sys
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -13,6 +13,7 @@ from cli.common import options
 from cli.common.access import Access, own_words_for_gaps, read_table, talk
 from cli.common.diagnosis import of_account, warn_of_account
 from cli.common.submission import submits
+from cli.display.acts import SENT_BY
 from cli.display.errors import WrongUsageError, tell, tell_gap
 from cli.display.output import OutputFormat, print_result, progress_bar, wants_table
 from cli.display.render import FILLS, SETTLEMENTS
@@ -111,6 +112,25 @@ def fills(
     _tell_empty_period(from_time, to_time)
     _tell_latest(found, limit)
     print_result(found, output, table_of_account("fills", FILLS, account), partial(print_rows, FILL_COLUMNS))
+
+
+@app.command("sent-by")
+@options.grouped
+def sent_by(
+    *,
+    order_id: int | None = options.number("--order-id", "The order, also that of a fill."),
+    reference: str | None = options.text("--reference", "REFERENCE", "The reference of a payment or a hold."),
+    account: str | None = options.text("--account", "ACCOUNT", "The account that asks."),
+    owner: str | None = options.text("--owner", "ACCOUNT", "The reference's owner, if that is another account."),
+    read: options.Read,
+    access: Access,
+    output: options.Output = None,
+) -> None:
+    """Shows which API keys placed, changed and canceled an order of your account, or sent its payment."""
+    names: dict[str, Any] = {"account": account, "reference": reference, "owner": owner}
+    given = {name: value for name, value in names.items() if value is not None} | read._asdict()
+    found = talk(access, lambda client: client.sent_by(order_id=order_id, **given))
+    print_result(found, output, partial(FittingTable, None, SENT_BY))
 
 
 @app.command()

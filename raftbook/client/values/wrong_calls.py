@@ -18,6 +18,7 @@ _MEANT: Final = {
     "add_instrument": "create_instrument create_market create_symbol add_market add_symbol",
     "add_asset": "create_asset",
     "deposit": "create_account add_account open_account create_user",
+    "transfer_list submit_many": "transfer_many",
     "tickers": "price last_price",
     "feed own_orders": "subscribe stream on_trade",
     "watch": "on_fill",

@@ -256,6 +256,7 @@ def other_than_configured(config: Config, exchange: Exchange) -> dict[str, list[
     configured |= {
         name: Schedule(end_time=one.end_time) for one in config.questions if one.end_time for name in symbols_added(one)
     }
+    configured |= {one.symbol: Schedule(end_time=one.end_time) for one in config.instruments if one.end_time}
     found = {
         "instruments": [
             one.symbol for one in config.instruments if instrument_of(one) != exchange.instruments.get(one.symbol)

@@ -116,9 +116,11 @@ def parse_config(
     values["schedules"] = schedules_of(
         document.rows("schedules"), symbols_of(values["instruments"], values["questions"])
     )
-    ending = symbols_of((), [one for one in values["questions"] if one.end_time])
+    ending = symbols_of(*([one for one in values[name] if one.end_time] for name in ("instruments", "questions")))
     if twice := [one.symbol for one in values["schedules"] if one.symbol in ending]:
-        raise ConfigError(f"{file}: {twice[0]} has a schedule, and its question an end_time; move that to the schedule")
+        raise ConfigError(
+            f"{file}: {twice[0]} has a schedule, and it or its question an end_time; move that to the schedule"
+        )
     return Config(**values)
 
 
@@ -126,10 +128,10 @@ def _founding_commands(document: Document, name: str) -> Iterator[tuple[Command,
     for number, table in enumerate(document.rows(name), 1):
         # Accept `id` as well as `key_id`, since earlier releases used that name.
         fields = {"key_id" if key == "id" else key: value for key, value in table.values.items()}
+        if name in ("instruments", "questions"):
+            fields |= end_time_in(table)
         if name == "instruments":
             fields.setdefault("quantity_decimals", 0)
-        elif name == "questions":
-            fields |= end_time_in(table)
         elif name == "deposits":
             fields.setdefault("reference", f"configuration-{number}")
         try:

@@ -16,7 +16,6 @@ from typing import NamedTuple
 from raftbook.basics.file_names import HISTORY_PATH, REFERENCES_PATH
 from raftbook.cluster.config.cluster import Address, Config, NodeConfig, parse_address
 from raftbook.cluster.maintenance.inquiries import ask_nodes, may_have_log
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.backup import Manifest, verify_backup
@@ -34,6 +33,7 @@ from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import Command, RemoveNode
 from raftbook.vocabulary.records import NodeRecord
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN
 
 
 class Backup(NamedTuple):

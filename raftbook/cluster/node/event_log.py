@@ -10,7 +10,6 @@ from structlog import get_logger
 
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.cluster.member.digest_comparison import Difference
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.errors import RaftbookError
 from raftbook.formats.json.asset_units import largest_total, warning_of_asset
@@ -19,7 +18,7 @@ from raftbook.vocabulary.commands import AddAsset
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult, Report
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import NO_ORIGIN
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NO_ORIGIN
 
 _log = get_logger()
 

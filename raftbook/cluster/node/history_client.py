@@ -23,12 +23,12 @@ from raftbook.basics.child_processes import how_it_ended, module_command, with_i
 from raftbook.basics.jobs import Job, Jobs
 from raftbook.basics.systems import socket_pair
 from raftbook.basics.tasks import lasting
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.errors import NotReadyError
 from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.lookups import FindBalances, FindLedger, FindReferences, Items, Query
+from raftbook.records.history.lookups import FindActs, FindBalances, FindLedger, FindReferences, Items, Query
 from raftbook.records.history.money.terms import look_up_terms
 from raftbook.records.history.proofs import Proof
+from raftbook.records.history.selection import runs_of
 from raftbook.records.history.worker.messages import (
     AgreedTime,
     Answered,
@@ -65,7 +65,7 @@ from raftbook.security.logs import cause_of, traceback_of
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import NO_ORIGIN
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NO_ORIGIN
 
 _log = get_logger()
 
@@ -256,9 +256,9 @@ class HistoryClient:
         results, self._results, self._size_bytes = self._results, [], 0
         events = sum(result.event_count for result in results), [result.events for result in results]
         filled = sum(result.filled_count for result in results), b"".join([result.filled for result in results])
-        proof = next(_proofs(results), None)
+        proof, runs = next(_proofs(results), None), runs_of(results)
         message = frame(
-            AppliedEntries(self._told_index, self._index, digest, *events, *filled, self._has_changes, proof)
+            AppliedEntries(self._told_index, self._index, digest, *events, *filled, self._has_changes, proof, runs)
         )
         self._told_index = self._index
         self._waiting.append((self._index, message))
@@ -308,7 +308,7 @@ class HistoryClient:
         """Send a query to the history, and return its answer as `kind`. It covers all applied entries that it needs.
 
         Raises NotReadyError if no answer comes within `timeout_s`, for example while the history catches up. The
-        process then drops the query, as it does if the caller is cancelled. The sums of a ledger or of balances can
+        process then drops the query, as it does if the caller is cancelled. Ledgers, balances and acts can
         take long, so their time begins anew while the search goes on.
         """
         if not isinstance(query, FindReferences) or query.wanted_index > self._told_index:
@@ -316,7 +316,7 @@ class HistoryClient:
         self._queries += 1
         number, message = self._queries, frame(Ask(self._queries, query))
         answer: asyncio.Future[msgspec.Raw] = self._loop.create_future()
-        patience_s = timeout_s if isinstance(query, FindLedger | FindBalances) else None
+        patience_s = timeout_s if isinstance(query, FindLedger | FindBalances | FindActs) else None
         asked = self._asked[number] = _Asked(message, answer, asyncio.timeout(timeout_s), patience_s)
         self._write(message)
         try:

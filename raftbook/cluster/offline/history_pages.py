@@ -16,10 +16,10 @@ from raftbook.basics.garbage_collector import tune_garbage_collector
 from raftbook.basics.systems import parent_connection
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.records.history.blocks import compress
-from raftbook.records.history.items import CHANGES_LEVEL, log_index_of
+from raftbook.records.history.items import log_index_of
 from raftbook.records.history.lookups import Items
 from raftbook.records.history.search.copies import PAGE_ITEMS
-from raftbook.records.history.selection import items_of
+from raftbook.records.history.selection import items_of_entry
 from raftbook.records.history.worker.messages import Frames, Missing, frame
 from raftbook.security.logs import cause_of
 from raftbook.state_machine import StateMachine
@@ -60,12 +60,7 @@ class HistoryPages:
             state.advance(entry.log_index, entry.voters, entry.cluster_id)
             return []
         done = state.apply(entry.log_index, payload)
-        if entry.log_index <= self._after:
-            return []
-        has_changes = state.exchange.feature_level >= CHANGES_LEVEL
-        return items_of(
-            bytes(done.events), done.event_count, bytes(done.filled), done.filled_count, has_changes=has_changes
-        )
+        return [] if entry.log_index <= self._after else items_of_entry(done, state.exchange.feature_level)
 
 
 def main() -> None:

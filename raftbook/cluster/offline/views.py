@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from raftbook.formats.json import Json, command_to_json, event_to_json
-from raftbook.vocabulary import decode_command
+from raftbook.vocabulary import decode_command, split_entry
 from raftbook.vocabulary.command_bytes import without_stamp
 from raftbook.vocabulary.commands import SESSION_COMMANDS, Command, LoggedCommand
 from raftbook.vocabulary.execution import Execution
+from raftbook.vocabulary.key_bytes import after_mark, key_json
 from raftbook.vocabulary.records import Instrument
 from raftbook.vocabulary.stamp_bytes import AdmissionRefusal
 from raftbook.vocabulary.stamps import Stamped
@@ -19,7 +20,8 @@ def entry_to_json(entry: LogEntry) -> Json:
     """Returns an entry as JSON, with its commands as they were sent. An invalid command has only a `detail`.
 
     `commands[].command` has the form that the command line accepts, except for FIX session commands and an interface's
-    refusals. `commands[].stamp` is the stamp as the log has it, with a hashed sender.
+    refusals. `commands[].stamp` is the stamp as the log has it, with a hashed sender. A command with a key's mark has
+    `key`, `key_id` and `for_all_accounts`.
     """
     decoded = entry.decode()
     json: Json = {"log_index": entry.log_index, "term": entry.term, "kind": decoded.kind.value}
@@ -30,9 +32,12 @@ def entry_to_json(entry: LogEntry) -> Json:
     if entry.cluster_id is not None:
         json["cluster_id"] = entry.cluster_id
     json["size_bytes"] = len(entry.raw)
+    _, raw_runs = split_entry(entry.payload or b"") or (0, ())
+    keys = (raw[1 : after_mark(raw, 0, len(raw))] for run in raw_runs for raw in run.raw_commands)
     json["commands"] = [
         {"origin": run.origin, "origin_sequence": sequence, "command": logged_to_json(command)}
         | ({"stamp": command.stamp.text()} if isinstance(command, Stamped) else {})
+        | (key_json(key) if (key := next(keys)) else {})
         for run in decoded.runs
         for sequence, command in enumerate(run.commands, run.first_sequence)
     ]

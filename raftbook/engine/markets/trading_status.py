@@ -1,7 +1,7 @@
 # Compiled with mypyc.
-"""The commands that add an instrument, change its fees, limits or status, end its auction, or clear its book."""
+"""The commands that change an instrument's fees, limits or status, end its auction, or clear its book."""
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from raftbook.engine.instrument.amounts import Refusal, decimal_text
 from raftbook.engine.instrument.listing import Fees
@@ -13,10 +13,8 @@ from raftbook.engine.trading.triggers import run_due_orders
 from raftbook.vocabulary.codes import (
     AUCTION,
     BOOK_CLEARED,
-    CLOSED,
     ENDED,
     HALTED,
-    INSTRUMENT_ADDED,
     LIMITS_CHANGED,
     NONE,
     TRADING,
@@ -29,36 +27,6 @@ if TYPE_CHECKING:
     from raftbook.engine.state.state import State
     from raftbook.vocabulary.commands import AddInstrument, ClearBook, SetFees, SetLimits, SetStatus, Uncross
     from raftbook.vocabulary.records import Instrument
-
-
-def add_instrument(state: State, command: AddInstrument) -> None:
-    """Adds an instrument, which starts trading at once, or gives assets to an existing one that has none. O(1)."""
-    writer = state.writer
-    book = state.catalog.find(command.symbol)
-    if book is not None and not _may_get_assets(book, command):
-        state.refuse(Reason.INSTRUMENT_EXISTS, None, book)
-        return
-    instrument = instrument_with_assets(state, command)
-    if book is not None and not isinstance(instrument, Refusal) and _without_assets(instrument) != book.instrument:
-        instrument = _OTHERWISE_THE_SAME
-    if isinstance(instrument, Refusal):
-        state.refuse(instrument.reason, instrument.detail, book)
-        return
-    if book is None:
-        book = state.open_book(instrument)
-    else:
-        state.catalog.set_instrument(book, instrument)
-    writer.instrument_event(INSTRUMENT_ADDED, book, None)
-
-
-_OTHERWISE_THE_SAME: Final = Refusal(
-    Reason.INSTRUMENT_EXISTS, "to give the instrument its assets, repeat everything else as it is"
-)
-
-
-def _may_get_assets(book: OrderBook, command: AddInstrument) -> bool:
-    names_assets = command.base_asset is not None or command.quote_asset is not None
-    return names_assets and book.listing.settlement is None and book.phase == CLOSED and book.is_empty
 
 
 def instrument_with_assets(state: State, command: AddInstrument) -> Instrument | Refusal:
@@ -91,11 +59,6 @@ def instrument_with_assets(state: State, command: AddInstrument) -> Instrument |
 
 def _too_precise(asset: AssetRecord) -> str:
     return f"needs more than the {asset.decimals} decimals of {asset.asset}"
-
-
-def _without_assets(instrument: Instrument) -> Instrument:
-    bare = instrument._replace(base_asset=None, quote_asset=None, max_position=None)
-    return bare._replace(maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None)
 
 
 def named_book(state: State, symbol: str) -> OrderBook | None:

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple, cast
 
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.offline import Audit, EntryKind, LogEntry, Replay, StoredNode, audit_to_json
 from raftbook.engine.exchange import Exchange
 from raftbook.errors import DamagedLogError, NotHeldError
@@ -37,7 +36,7 @@ from raftbook.vocabulary.commands import (
 )
 from raftbook.vocabulary.events import SessionRejection
 from raftbook.vocabulary.execution import Execution
-from raftbook.vocabulary.types import NO_ORIGIN, SessionType
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NO_ORIGIN, SessionType
 
 EXAMPLES_SHOWN: Final = 3
 OF_OPERATORS: Final = (AddInstrument, RaiseLevel, AddNode, PromoteNode, RemoveNode, SetAccountLimits)

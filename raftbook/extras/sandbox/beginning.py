@@ -9,7 +9,6 @@ from random import SystemRandom
 from typing import Final
 
 from raftbook.basics.file_names import HISTORY_PATH
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.binding import new_cluster_id
@@ -26,7 +25,7 @@ from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import Command, RaiseLevel, SetAccountLimits
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult
-from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, NEWEST_LEVEL
+from raftbook.vocabulary.types import CLOSED_ORDERS_KEPT, CONFIGURATION_ORIGIN, NEWEST_LEVEL
 
 _ENTRIES_AT_ONCE: Final = 1_000
 _TERM: Final = 1

@@ -213,14 +213,15 @@ class ClientLink:
         errors = {at: error for at, copy in enumerate(copies) if (error := self._refusal(node, copy.command))}
         allowed = [copy for at, copy in enumerate(copies) if at not in errors]
         commands: Sequence[Command | AdmissionRefusal] = [copy.command for copy in allowed]
-        stamps = []
+        stamps = [b""] * len(commands)
         if stamp is not None:
             stamps = node.stamping.logged_batch(self._caller, stamp, len(copies))
             commands = cast("list[Command | AdmissionRefusal]", with_refusals(self._caller, commands, errors))
             allowed, errors = copies, {}
         elif errors and message.is_streamed:
             raise errors[0]
-        origin, first = node.member.origin, node.enter(commands, stamps=stamps) if commands else 0
+        marked = [node.stamping.mark_of(self._caller) + one for one in stamps]
+        origin, first = node.member.origin, node.enter(commands, stamps=marked) if commands else 0
         for sequence, copy in enumerate(allowed, first):
             copy.of.taken[origin, sequence] = copy.stamp
         for at in errors:

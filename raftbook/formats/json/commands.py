@@ -24,7 +24,7 @@ import msgspec
 
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.decimals import Decimals
-from raftbook.formats.json.fields import expected_of, invalid
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT, expected_of, invalid
 from raftbook.formats.json.form_reader import command_from_values, of_list_order
 from raftbook.formats.json.forms import FORMS, LIST_ORDER, OPERATIONS, Admit, Form, fields_in_json
 from raftbook.formats.json.numbers import shown
@@ -75,15 +75,15 @@ def command_from_json(
     `op` is the kind of command if the caller knows it, for example from the path of an HTTP request. If the object has
     an `op` too, it must be the same. Raises InvalidCommandError, which names the field and what is expected.
     """
-    data = _checked(data)
+    data, account = _checked(data), DEFAULT_ACCOUNT if decimals is None else decimals.account
     try:
         form = _decoder_for(op).decode(data)
-        return command_from_values(type(form), _values_of(form), generate_client_order_id, admit)
+        return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, False, account)
     except InvalidCommandError, msgspec.DecodeError, UnicodeError, RecursionError:
         data = _in_own_words(data, op, decimals) or data
     any_price = decimals is not None and _allows_any_price(data, decimals)
     form = _form_of(data, op)
-    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, any_price)
+    return command_from_values(type(form), _values_of(form), generate_client_order_id, admit, any_price, account)
 
 
 def _allows_any_price(data: Source, decimals: Decimals) -> bool:

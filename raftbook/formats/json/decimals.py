@@ -29,6 +29,9 @@ class Decimals:
     A lookup returns None if the answer is unknown. This base class has no exchange, so it knows nothing.
     """
 
+    account = DEFAULT_ACCOUNT
+    """The account of a trader's command that names none."""
+
     def _symbols(self) -> Iterable[str]:
         return ()
 
@@ -101,7 +104,7 @@ class Decimals:
     def _symbol_of(self, command: Mapping[str, object]) -> str | None:
         symbol, name = command.get("symbol"), command.get("order_id") or command.get("client_order_id")
         if symbol is None and isinstance(name, int | str):  # A replace need not name its symbol.
-            return self._symbol_of_order(str(command.get("account") or DEFAULT_ACCOUNT), name)
+            return self._symbol_of_order(str(command.get("account") or self.account), name)
         return None if symbol is None else str(symbol)
 
     def _of_field(self, field: str, command: Mapping[str, object]) -> int | None:
@@ -140,7 +143,10 @@ class Decimals:
 class ExchangeDecimals(Decimals):
     """Looks up decimals in an exchange. `may_see` says which accounts' orders the sender may know; by default, all."""
 
-    def __init__(self, exchange: Exchange, may_see: Callable[[str], bool] = lambda _: True) -> None:
+    def __init__(
+        self, exchange: Exchange, may_see: Callable[[str], bool] = lambda _: True, account: str = DEFAULT_ACCOUNT
+    ) -> None:
+        self.account = account
         self._exchange = exchange
         self._may_see = may_see
 

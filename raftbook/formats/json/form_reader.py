@@ -15,6 +15,7 @@ from raftbook.vocabulary.commands import (
     COMMANDS,
     FIELDS_SET_BY_NODES,
     NO_QUANTITY,
+    OF_TRADERS,
     AddInstrument,
     AddNode,
     AddQuestion,
@@ -25,7 +26,6 @@ from raftbook.vocabulary.commands import (
     NewList,
     NewOrder,
     RemoveNode,
-    SetAccountLimits,
     SettleQuestion,
     TransferList,
     Uncross,
@@ -55,12 +55,13 @@ def _with_any_price(kind: Kind) -> Kind:
 class _FormReader:
     """The field readers and the layout of one form class."""
 
-    __slots__ = ("command", "fields", "first", "is_order", "names_order")
+    __slots__ = ("account_at", "command", "fields", "first", "is_order", "names_order")
 
     def __init__(self, form: type[Form], any_price: bool) -> None:
         self.command = command = COMMANDS[str(form.__struct_config__.tag)]
         self.is_order = command is NewOrder
         self.names_order = "order_id" in command._fields
+        self.account_at: i64 = command._fields.index("account") if command in OF_TRADERS else -1
         declared = fields_in_json(command)
         self.fields = [
             FieldReader(
@@ -80,7 +81,6 @@ _UNSET: Final[object] = UNSET
 _LIMIT: Final = OrderType.LIMIT
 _MARKET: Final = OrderType.MARKET
 # The indexes of fields in a NewOrder, which never change. They are literals, since the compiler inlines those.
-_ACCOUNT: Final = 1
 _CLIENT_ORDER_ID: Final = 2
 _ORDER_TYPE: Final = 4
 _TIME_IN_FORCE: Final = 5
@@ -110,11 +110,12 @@ def command_from_values(
     generate_client_order_id: Callable[[], str] | None,
     admit: Admit | None = None,
     any_price: bool = False,
+    account: str = DEFAULT_ACCOUNT,
 ) -> Command:
     """Builds the command from the `given` field values of a form. Raises InvalidCommandError.
 
     Without `admit`, a command with a condition is refused. Without `any_price`, which is for contracts, an order is
-    refused if its price is not above zero.
+    refused if its price is not above zero. `account` is for a trader's command that names none.
     """
     reader = _reader(form, any_price)
     values: list[Any] = [None] * len(reader.fields)
@@ -124,6 +125,8 @@ def command_from_values(
         if value is not None and value is not _UNSET:
             values[index - reader.first] = field.read(value)
         index += 1
+    if reader.account_at >= 0 and values[reader.account_at] is None:
+        values[reader.account_at] = account
     if reader.is_order:
         _complete_order(values, given[reader.first + _PRICE], generate_client_order_id)
     elif reader.names_order:
@@ -151,8 +154,6 @@ def _complete_order(values: list[Any], given_price: object, generate_client_orde
     An order for an amount of money defaults to a market order. The time in force defaults to `gtd` if there is an
     `expire_time`, and otherwise depends on the order type.
     """
-    if values[_ACCOUNT] is None:
-        values[_ACCOUNT] = DEFAULT_ACCOUNT
     if values[_CLIENT_ORDER_ID] is None:
         if generate_client_order_id is None:
             raise invalid("client_order_id", "missing", expected_of("client_order_id") or "")
@@ -184,7 +185,6 @@ def _complete_list(values: list[Any], generate_client_order_id: Callable[[], str
         name = generate_client_order_id()
     if not 0 < len(items) <= MOST_LIST_ORDERS:
         raise invalid("orders", f"{len(items)} orders are given", expected_of("orders") or "")
-    account = account or DEFAULT_ACCOUNT
     orders = []
     for place, item in enumerate(items):
         defaults = {"symbol": symbol, "account": account, "client_order_id": id_in_list(name, place)}
@@ -221,8 +221,6 @@ def of_list_order(place: int, error: InvalidCommandError, array: str = "orders")
 
 def _complete_change(values: list[Any]) -> None:
     """Completes and checks a cancel or replace. `values` begin with account, order id and client order id."""
-    if values[0] is None:
-        values[0] = DEFAULT_ACCOUNT
     if (values[1] is None) == (values[2] is None):
         problem = "neither is given" if values[1] is None else "both are given"
         raise InvalidCommandError(f"order_id, client_order_id: {problem}; give exactly one of them", "client_order_id")
@@ -230,8 +228,6 @@ def _complete_change(values: list[Any]) -> None:
 
 def _complete(command: type[Command], values: list[Any]) -> None:
     """Fills in defaults of the other commands."""
-    if command._fields[0] == "account" and values[0] is None and command is not SetAccountLimits:
-        values[0] = DEFAULT_ACCOUNT
     if command is AddInstrument:
         for place in (3, 4):  # tick_size and lot_size default to the smallest step that the decimals allow.
             values[place] = values[place] or Number(1, values[place - 2])

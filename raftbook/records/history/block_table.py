@@ -8,8 +8,6 @@ from raftbook.market_data.candles import MINUTE_NS, without_details
 from raftbook.market_data.minutes import Minutes, minutes_of
 from raftbook.records.history import conversion, sections
 from raftbook.records.history.blocks import (
-    FASTEST,
-    SMALLER,
     block_at,
     block_row,
     items_in,
@@ -60,7 +58,7 @@ class BlockTable:
     """Writes the tables `blocks` and `fresh`. The caller holds a transaction, and calls `forget` if that fails."""
 
     def __init__(self, file: SqliteFile, large_up_to: int) -> None:
-        self._file, self._connection = file, file.connection
+        self._connection = file.connection
         self.candles = CandleTable(file.connection)
         self.large_up_to = large_up_to
         """Items up to this log index are stored in the old file layout, whose larger blocks take less space."""
@@ -122,8 +120,6 @@ class BlockTable:
     def _insert_blocks(self, postings: Postings, blocks: list[list[bytes]], minutes: Minutes) -> None:
         sql = "SELECT last_trade_id FROM blocks WHERE number < ? ORDER BY number DESC LIMIT 1"
         (trade_id,) = self._connection.execute(sql, (postings.first + postings.block_count,)).fetchone() or (0,)
-        # Files from earlier releases have smaller pages. Compress harder there, so that two blocks fit into a page.
-        level = SMALLER if self._file.has_small_pages else FASTEST
         rows = []
         for number, items in enumerate(blocks, postings.first + postings.block_count):
             try:
@@ -131,7 +127,7 @@ class BlockTable:
             except (IndexError, UnicodeDecodeError) as error:  # Damage can get this far in a file without checksums.
                 raise DamagedFileError(f"an item cannot be read: {error}") from error
             trade_id = postings.last_trade_id or trade_id
-            rows.append(block_row((number, *place_of(items[-1]), trade_id, order_id), items, level))
+            rows.append(block_row((number, *place_of(items[-1]), trade_id, order_id), items))
         self._connection.executemany("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?)", rows)
 
     def postings(self) -> Postings:

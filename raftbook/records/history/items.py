@@ -19,8 +19,9 @@ the number of their kind.
 | `order_replaced`, `order_triggered`, `order_activated` | an order changed |
 | `order_restated` | an order of a list was lowered, since another order of it traded or ended |
 | PreventedMatch | a self-trade was prevented; stored before the cancellation of either order |
+| EntryKeys | which API keys sent the entry's commands; stored after their items, from feature level KEYS_LEVEL on |
 
-The last three rows are the *changes*. They are stored from feature level CHANGES_LEVEL on, so that all nodes agree.
+The three rows before it are the *changes*, stored from feature level CHANGES_LEVEL on, so that all nodes agree.
 A node asks peers only for entries that its own state includes, so it never receives an item too new for its release.
 """
 
@@ -59,6 +60,7 @@ from raftbook.vocabulary.types import EventKind, Reason, SelfTradePrevention
 
 ACCEPTED: Final = 126
 PREVENTED: Final = 125
+KEYS: Final = 123
 LOST: Final = 124
 """The kind of the dummy item that replaces the content of a damaged block (blocks.py)."""
 ORDER_CHANGES: Final = (ORDER_REPLACED, ORDER_TRIGGERED, ORDER_ACTIVATED, ORDER_RESTATED)
@@ -141,6 +143,19 @@ class PreventedMatch(Struct, frozen=True, array_like=True, gc=False):
         return self.taker_quantity if order_id == self.taker_order_id else self.maker_quantity
 
 
+class EntryKeys(Head, array_like=True, gc=False):
+    """The keys (vocabulary/key_bytes.py) of an entry's runs of commands. A run that left nothing to store is omitted.
+
+    For each run, `runs` has three numbers: the place of its key in `keys`, how many orders it has placed, and how many
+    items it has. Both count from the entry's first. `commands` has the bytes of admin commands and holds, by
+    the number of their run.
+    """
+
+    keys: list[bytes]
+    runs: list[int]
+    commands: dict[int, bytes] = {}
+
+
 class _PaymentHead(Struct, array_like=True, gc=False):
     kind: int
     log_index: int
@@ -177,6 +192,7 @@ PAYMENTS: Final[dict[int, Callable[[bytes], Payment]]] = {
 """The decoder for each kind of item that changes balances, except trades."""
 decode_fill_correction: Final = msgspec.msgpack.Decoder(FillCorrection).decode
 decode_order_event: Final = msgspec.msgpack.Decoder(OrderEvent).decode
+decode_keys: Final = msgspec.msgpack.Decoder(EntryKeys).decode
 decode_match: Final = msgspec.msgpack.Decoder(PreventedMatch).decode
 
 

@@ -151,9 +151,9 @@ class FindAcceptances(Struct, frozen=True, array_like=True, tag="acceptances"):
 
 
 class FindEnds(Struct, frozen=True, array_like=True, tag="ends"):
-    """A query for the final events of these orders of an account, by ascending id. Open orders are omitted."""
+    """A query for the final events of those of these orders that have ended, by id. `account` None means any."""
 
-    account: str
+    account: str | None
     order_ids: tuple[int, ...]
 
 
@@ -170,6 +170,17 @@ class FindLastTrades(Struct, frozen=True, array_like=True, tag="last_trades"):
     """A query for the last trade of each order. Each result's `note` is its order id."""
 
     order_ids: tuple[int, ...]
+
+
+class FindActs(Struct, frozen=True, array_like=True, tag="acts"):
+    """A query for the Acts of a key, or else for those on the `order_id` or the `reference` of `page`, oldest first.
+
+    `held_at` is the time at which a hold with that reference was opened, if the node knows it.
+    """
+
+    page: Find
+    key_id: str | None
+    held_at: int | None = None
 
 
 class FindItems(Struct, frozen=True, array_like=True, tag="items"):
@@ -294,6 +305,7 @@ Query = (
     | FindEnds
     | FindChanges
     | FindLastTrades
+    | FindActs
     | FindItems
     | FindStretch
     | FindExtent
@@ -318,6 +330,27 @@ class Page(Struct, frozen=True, array_like=True):
     cursor: Cursor | None = None
     complete_since: int = 0
     """The time of `complete_from`. Only a search for a payment sets it."""
+
+
+class Act(Struct, array_like=True):
+    """One thing that a command with this `key` did. `log_index` and `timestamp` are 0 if they are not known."""
+
+    log_index: int
+    timestamp: int
+    key: bytes
+    action: str
+    order_id: int = 0
+    event: bytes = b""
+    command: bytes = b""
+    fills: list[FoundItem] = []
+
+
+class Acts(Struct, frozen=True, array_like=True):
+    """A page of acts. `complete_from` and `cursor` are as in Page."""
+
+    complete_from: int
+    acts: list[Act]
+    cursor: Cursor | None = None
 
 
 class KnownReference(NamedTuple):

@@ -13,6 +13,8 @@ from msgspec import DecodeError
 
 from raftbook.records.history.items import (
     ACCEPTED,
+    CHANGES_LEVEL,
+    KEYS,
     ORDER_CHANGES,
     decode_end,
     decode_end_id,
@@ -42,13 +44,16 @@ from raftbook.vocabulary.event_bytes import (
     array_head,
     begins_list,
     borders_of,
+    decode_event,
     decode_trade,
     encode_plain,
+    is_refusal,
     kind_at,
     kind_of,
     split_events,
 )
 from raftbook.vocabulary.events import EVENT_CLASSES, OrderEvent, OrderState, TransferEvent, place_of
+from raftbook.vocabulary.execution import EntryResult, KeyRun
 from raftbook.vocabulary.readers.cursor import Cursor
 from raftbook.vocabulary.readers.main_fields import MainFields
 from raftbook.vocabulary.types import Reason
@@ -149,8 +154,58 @@ def _order_events(events: bytes, count: int) -> list[OrderEvent]:
     return [decode_order_event(raw) for raw in split_events(events, count) if EVENT_CLASSES[kind_of(raw)] is OrderEvent]
 
 
+EntryRuns = tuple[int, int, int, list[KeyRun]]
+"""An entry's key runs, after the number of all events before that entry, its log index and its time."""
+
+
+def runs_of(results: list[EntryResult]) -> list[EntryRuns]:
+    firsts = accumulate([result.event_count for result in results], initial=0)
+    return [(first, one.log_index, one.timestamp, one.keys) for one, first in zip(results, firsts) if one.keys]  # noqa: B905
+
+
+def items_of_entry(result: EntryResult, feature_level: int) -> list[bytes]:
+    told = result.events, result.event_count, result.filled, result.filled_count
+    return items_of(*told, has_changes=feature_level >= CHANGES_LEVEL, entries=runs_of([result]))
+
+
+def _with_keys(
+    items: list[bytes], entries: list[EntryRuns], events: bytes, offsets: list[int], ends: list[int], placed: list[int]
+) -> list[bytes]:
+    """Inserts each entry's EntryKeys. `ends` and `placed` count the items and the new orders before each event."""
+    found: list[bytes] = []
+    done = 0
+    for first, log_index, timestamp, runs in entries:
+        keys: dict[bytes, int] = {}
+        numbers: list[int] = []
+        commands: dict[int, bytes] = {}
+        begin = first
+        for count, key, command in runs:
+            end = first + count
+            is_kept = len(command) > 0 and _has_acted(events[offsets[begin] : offsets[begin + 1]])
+            if is_kept:
+                commands[len(numbers) // 3] = command
+            if is_kept or ends[end] > ends[begin] or placed[end] > placed[begin]:
+                numbers += (keys.setdefault(key, len(keys)), placed[end] - placed[begin], ends[end] - ends[begin])
+            begin = end
+        if keys:
+            found += items[done : ends[begin]]
+            done = ends[begin]
+            found.append(encode_plain((KEYS, None, None, log_index, timestamp, [*keys], numbers, commands)))
+    return found + items[done:]
+
+
+def _has_acted(first_event: bytes) -> bool:
+    return not is_refusal(first_event, 0) and not getattr(decode_event(first_event), "duplicate", False)
+
+
 def items_of(
-    events: bytes, event_count: int, filled_orders: bytes, filled_count: int, *, has_changes: bool = False
+    events: bytes,
+    event_count: int,
+    filled_orders: bytes,
+    filled_count: int,
+    *,
+    has_changes: bool = False,
+    entries: list[EntryRuns] | None = None,
 ) -> list[bytes]:
     """Returns the items to store for some log entries, given their concatenated events and filled orders. O(size).
 
@@ -172,7 +227,9 @@ def items_of(
     trade_id: i64 = 0
     accepted_at: i64 = 0
     begin: i64 = 0
-    for end in _offsets(events, event_count)[1:]:
+    order_count = 0
+    offsets, ends, placed = _offsets(events, event_count), [0], [0]
+    for end in offsets[1:]:
         kind = kind_at(events, begin)
         if kind == ORDER_ACCEPTED:
             fields.read_head(events, begin, end)
@@ -181,8 +238,10 @@ def items_of(
                 accepted_at = fields.log_index
                 fields.read_order(events[begin:end])
                 items.append(encode_plain((ACCEPTED, None, fields.order_id, accepted_at, fields.timestamp)))
-            if fields.number != NONE and begins_list(events, begin):
-                items.append(events[begin:end])
+            if fields.number != NONE:
+                order_count += 1
+                if begins_list(events, begin):
+                    items.append(events[begin:end])
         elif kind == TRADE:
             items.append(events[begin:end])
             if not trade_id:
@@ -206,8 +265,10 @@ def items_of(
         ):
             items.append(events[begin:end])
         begin = end
+        ends.append(len(items))
+        placed.append(order_count)
     assert place == filled_count, "an order was filled without a trade"
-    return items
+    return _with_keys(items, entries, events, offsets, ends, placed) if entries else items
 
 
 def items_with(raw: bytes, count: int, parts: list[bytes] | None) -> list[bytes]:

@@ -96,10 +96,6 @@ class SqliteFile:
     def page_bytes(self) -> int:
         return self.pragma("page_size")
 
-    @property
-    def has_small_pages(self) -> bool:
-        return self.page_bytes < _PAGE_BYTES
-
     def spare_pages(self) -> int:
         return self.pragma("freelist_count")
 

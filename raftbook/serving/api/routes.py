@@ -38,6 +38,7 @@ from raftbook.serving.api.stream.checkpoint_watch import CheckpointWatch
 from raftbook.serving.api.stream.cluster_watch import ClusterWatch
 from raftbook.serving.api.stream.members_watch import MembersWatch
 from raftbook.serving.api.stream.session import Stream, Watches
+from raftbook.serving.api.venue.acts import ActHandlers
 from raftbook.serving.api.venue.adjustments import AdjustmentHandlers
 from raftbook.serving.api.venue.holdings import HoldingHandlers
 from raftbook.serving.api.venue.holds import HoldHandlers
@@ -93,9 +94,8 @@ def api_of_node(
         needs=needs.own_needs,
     )
     kinds = (OrderReadHandlers, MarketHandlers, InstrumentHandlers, AccountHandlers, HoldingHandlers, HistoryHandlers)
-    readers = [
-        kind(service) for kind in (*kinds, HoldHandlers, PaymentHandlers, PastBalanceHandlers, AdjustmentHandlers)
-    ]
+    more = (HoldHandlers, PaymentHandlers, PastBalanceHandlers, AdjustmentHandlers, ActHandlers)
+    readers = [kind(service) for kind in (*kinds, *more)]
     relay = Relay(
         service, node_service, VoterHandlers(service, node_service), tape, ReceiptHandlers(service, node_service)
     )

@@ -127,7 +127,8 @@ async def _submit_together(
         commands = await searched(service, commands)
         caller.check_current()
         check_not_draining(service)
-    stamps = [] if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
+    stamps = [b""] * len(commands) if stamp is None else stamping.logged_batch(caller, stamp, len(commands))
+    mark = stamping.mark_of(caller)
     when_joined()
     clock = asyncio.get_running_loop().time
     reports: list[Report] = []
@@ -135,10 +136,10 @@ async def _submit_together(
         left_s = max(0.0, until - clock())
         size = PART if left_s and not service.draining else len(commands)
         part = commands[len(reports) : len(reports) + size]
-        of_part = stamps[len(reports) : len(reports) + size]
+        of_part = [mark + one for one in stamps[len(reports) : len(reports) + size]]
         try:
             batch_of = await _batch_of(service, caller, is_rest=bool(reports)) if len(part) > PART else None
-            reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of, stamps=of_part)
+            reports += await service.submissions.submit(part, wait_s=left_s, batch_of=batch_of, prefixes=of_part)
         except RaftbookError as error:
             # NotHeldError means that this part was accepted too, but the node loaded a snapshot and so has no reports
             # for it. Re-raise it, since the error below would ask the client to submit the part again.
@@ -322,7 +323,7 @@ class CommandBatcher:
                 if request.caller is not None:
                     request.caller.check_current()
             on_reports = partial(self._take_reports, entered)
-            entered.first_sequence = self._service.submissions.enter(commands, on_reports, self._stamps(requests))
+            entered.first_sequence = self._service.submissions.enter(commands, on_reports, self._prefixes(requests))
         except Exception as error:  # noqa: BLE001 (it is the answer)
             if len(requests) > 1 and isinstance(error, RaftbookError):
                 for request in requests:  # Retry one by one: the node may accept some of them.
@@ -334,16 +335,17 @@ class CommandBatcher:
         self._waiting_count += len(requests)
         self._give_up_overdue(entered, entered.since)
 
-    def _stamps(self, requests: list[CommandRequest]) -> list[bytes]:
-        if all(request.stamp is None for request in requests):
-            return []
-        now = self._stamping.now()
-        stamps: list[bytes] = []
+    def _prefixes(self, requests: list[CommandRequest]) -> list[bytes]:
+        """Returns what precedes each command in the log: the mark of its key, and its stamp."""
+        now = 0 if all(request.stamp is None for request in requests) else self._stamping.now()
+        own_mark = self._stamping.mark_of(self._caller)
+        prefixes: list[bytes] = []
         last_caller: Caller | None = None
         last_sender = last_until = logged = 0
         for request in requests:
+            mark = own_mark if request.caller is None else self._stamping.mark_of(request.caller)
             if request.stamp is None:
-                stamps.append(b"")
+                prefixes.append(mark)
                 continue
             caller = request.caller or self._caller
             sender, number, after, until = request.stamp
@@ -351,8 +353,8 @@ class CommandBatcher:
             if caller is not last_caller or sender != last_sender or until != last_until:
                 logged = self._stamping.admit(caller, sender, until, now)
                 last_caller, last_sender, last_until = caller, sender, until
-            stamps.append(encode_stamp(logged, number, after, until))
-        return stamps
+            prefixes.append(mark + encode_stamp(logged, number, after, until))
+        return prefixes
 
     def _stop_waiting(self, entered: _Entered, sequence: int) -> CommandRequest | None:
         """Removes a request so that it can be answered. Returns None if it has been answered before."""

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from raftbook.errors import ProblemError
+from raftbook.formats.json.fields import DEFAULT_ACCOUNT
 from raftbook.security.rate_limits import RecentRequests, RequestLimit
 from raftbook.security.rights import why_all_accounts
 from raftbook.serving.service.payees import NewPayees
@@ -68,6 +69,11 @@ class Caller:
     def key_id(self) -> str:
         """The id of the caller's key, or the empty string."""
         return "" if self.record is None else self.record.key_id
+
+    @property
+    def account(self) -> str:
+        """The account of a trader's command that names none."""
+        return DEFAULT_ACCOUNT if self.record is None else self.record.only_account or DEFAULT_ACCOUNT
 
     # Authentication: recording the caller's API key, and checking that it is still valid.
 

@@ -21,7 +21,7 @@ from raftbook.errors import (
     StorageFullError,
 )
 from raftbook.formats.json import Admit, Conditions, admitted, command_from_fields
-from raftbook.formats.json.admission import FUNDING, mistake_in
+from raftbook.formats.json.admission import mistake_in
 from raftbook.formats.json.decimals import Decimals, ExchangeDecimals
 from raftbook.queries.references import is_known
 from raftbook.records.feed import Channel, MarketChannel, TapeChannel
@@ -48,7 +48,13 @@ from raftbook.serving.service.node import Service
 from raftbook.serving.service.payees import NewPayees
 from raftbook.serving.service.reads import Reads
 from raftbook.serving.service.reference_search import Whereabouts, searched, whereabouts_of
-from raftbook.serving.service.report_warnings import MOST_SUGGESTIONS, KnownAccounts, ReportWarnings
+from raftbook.serving.service.report_warnings import (
+    CHECKED_BEFORE,
+    MOST_SUGGESTIONS,
+    KnownAccounts,
+    ReportWarnings,
+    warnings_of_ends,
+)
 from raftbook.serving.service.request import CommandRequest, random_client_order_id
 from raftbook.serving.service.stamping import Stamping
 from raftbook.serving.service.trade_terms import Lookups, with_trade_terms
@@ -196,7 +202,7 @@ class NodeExchangeService(ExchangeService):
 
     def decimals(self, caller: Caller) -> Decimals:
         """Returns a lazy lookup of decimal places. It is used only when a command cannot be decoded."""
-        return ExchangeDecimals(self._node_service.state.exchange, caller.is_for)
+        return ExchangeDecimals(self._node_service.state.exchange, caller.is_for, caller.account)
 
     def completed(self, caller: Caller, command: Command) -> Command:
         """Adds the time zone's offsets to a `SetSchedule`, and returns other commands unchanged.
@@ -314,7 +320,7 @@ class NodeExchangeService(ExchangeService):
         caller.check_role(Role.ADMIN)
         node_service = self._node_service
         command = SessionControl(session_id, action, refuses_loss, node_service.log_time_now + _CONTROL_S * 10**9)
-        sequence = node_service.submissions.enter_for_session("", [(command, None)])
+        sequence = node_service.submissions.enter_for_session("", [(command, None)], self.stamping.mark_of(caller))
         execution = None
         with contextlib.suppress(NotHeldError):
             (report,) = await node_service.submissions.submission(
@@ -366,11 +372,14 @@ class NodeChannel(CommandChannel):
         return {executed[place]: warning for place, warning in found.items()}
 
     def _enter(self, requests: Sequence[CommandRequest]) -> None:
-        if (funding := [one for one in requests if isinstance(one.command, FUNDING)]) and self._node_service.has_joined:
+        if (
+            early := [one for one in requests if isinstance(one.command, CHECKED_BEFORE)]
+        ) and self._node_service.has_joined:
             # A search for similar names is slow, so a busy connection gets none.
             accounts = KnownAccounts(self._service.reads.state, self.caller, MOST_SUGGESTIONS - self.outstanding)
-            for request in funding:
-                request.warning = accounts.of_funding(request.command)
+            of_ends = warnings_of_ends(self._service.reads.state, [request.command for request in early])
+            for place, request in enumerate(early):
+                request.warning = of_ends.get(place) or accounts.of_funding(request.command)
         self._batcher.enter(requests)
 
     async def _finish(self) -> None:
@@ -384,7 +393,8 @@ class NodeChannel(CommandChannel):
             with contextlib.suppress(BusyError):
                 # If the caller has a batch pending, the cancel is queued after it.
                 batch_of = self.caller.name if self._node_service.submissions.has_batch_of(self.caller.name) else None
-                await self._node_service.submissions.submit([command], wait_s=0.0, batch_of=batch_of)
+                marks = [self._service.stamping.mark_of(self.caller)]
+                await self._node_service.submissions.submit([command], wait_s=0.0, batch_of=batch_of, prefixes=marks)
                 return
         raise BusyError("the intake stays full")
 
@@ -412,7 +422,8 @@ class NodeChannel(CommandChannel):
             self.caller.check_current()
         for command in checked:
             self.caller.check_command(command)
-        first_sequence = self._node_service.submissions.enter_for_session(account, steps)
+        mark = self._service.stamping.mark_of(self.caller)
+        first_sequence = self._node_service.submissions.enter_for_session(account, steps, mark)
         for command in checked:
             self.caller.count_orders(command)
         return range(first_sequence, first_sequence + len(steps))

@@ -17,6 +17,7 @@ from raftbook.formats.json.asset_units import warning_of_asset, warning_of_fees
 from raftbook.queries import State
 from raftbook.queries.adjustments import warning_of_dividends
 from raftbook.queries.listings import live_symbols, other_spellings
+from raftbook.queries.markets import schedule_of
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.money_warnings import (
     EXPLAINED,
@@ -57,7 +58,9 @@ _ABOUT_AN_ACCOUNT: Final = (SetAccountStatus, SetAccountLimits, CancelAfter, Can
 CHECKED_AFTERWARDS: Final = frozenset(
     (*_ABOUT_AN_ACCOUNT, AddAsset, AddInstrument, SetSchedule, CorrectTrade, CorrectPayment)
 )
-"""The commands that may get a warning once they are accepted. Those of FUNDING are checked before they run."""
+"""The commands that may get a warning once they are accepted."""
+CHECKED_BEFORE: Final = (*FUNDING, AddInstrument, SetSchedule)
+"""The commands whose warnings depend on the state before they run."""
 _WITH_WARNINGS: Final = CHECKED_AFTERWARDS | {*FUNDING}
 _OF_EMPTY_ACCOUNTS: Final = (Reason.INSUFFICIENT_FUNDS, Reason.UNKNOWN_ORDER)
 REASONS_WITH_WARNINGS: Final = frozenset(
@@ -159,6 +162,19 @@ class _Spellings:
         return f"the {self._kind} {other} exists too; case matters in names, so {name} is a separate {self._kind}"
 
 
+def warnings_of_ends(state: State, commands: Sequence[object]) -> dict[int, str]:
+    """Returns a warning for each `set_schedule` that will remove an end, by position. Call it before they run."""
+    has_end: dict[str, bool] = {}
+    found = {}
+    for place, one in enumerate(commands):
+        if type(one) is SetSchedule or (type(one) is AddInstrument and one.symbol not in state.exchange.instruments):
+            old = schedule_of(state, one.symbol) if one.symbol in state.exchange.instruments else None
+            if one.end_time is None and has_end.get(one.symbol, old is not None and old.end_time is not None):
+                found[place] = f"this removes the end_time of {one.symbol}; to keep an end, repeat it in the schedule"
+            has_end[one.symbol] = one.end_time is not None
+    return found
+
+
 class ReportWarnings:
     """The warnings for the commands of one request."""
 
@@ -167,15 +183,17 @@ class ReportWarnings:
         self._caller = caller
         self._commands = commands
         self._of_receivers: dict[str, str | None] = {}
+        self._of_ends: dict[int, str] = {}
 
     def look_at_receivers(self) -> None:
-        """Records which receivers of money are unknown accounts.
+        """Records which receivers of money are unknown accounts, and which schedules will lose their ends.
 
         Call it before submitting the commands, since receiving money makes an account known.
         """
         accounts = KnownAccounts(self._reads.state, self._caller)
         receivers = dict.fromkeys(name for one in self._commands for name in funded_by(one))
         self._of_receivers = {name: accounts.warning(name) for name in receivers}
+        self._of_ends = warnings_of_ends(self._reads.state, self._commands)
 
     def of_funding(self, command: Command) -> str | None:
         """Returns the warning about unknown accounts to which an accepted command gave money, credit or a debt."""
@@ -194,6 +212,8 @@ class ReportWarnings:
                 warning = (
                     self._of_accepted(cast("Command", command), accounts) if type(command) in _WITH_WARNINGS else None
                 )
+                if place in self._of_ends:
+                    warning = "\n".join(filter(None, (warning, self._of_ends[place])))
             elif (name := getattr(command, "account", None)) is not None and accounts.is_unseen(name):
                 refusal = execution.events[-1]
                 if isinstance(refusal, Rejection) and refusal.reason in _OF_EMPTY_ACCOUNTS:

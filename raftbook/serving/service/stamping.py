@@ -17,10 +17,11 @@ from raftbook.security.redaction import redacted
 from raftbook.serving.server.formats.problems import malformed, problem_of, stamp_refused
 from raftbook.serving.service.caller import Caller
 from raftbook.serving.service.node import Service
+from raftbook.vocabulary.key_bytes import encode_mark
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.stamp_bytes import MINUTE, AdmissionRefusal, encode_stamp, minute_of
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
-from raftbook.vocabulary.types import ALL_ACCOUNTS, STAMPS_LEVEL
+from raftbook.vocabulary.types import ALL_ACCOUNTS, KEYS_LEVEL, STAMPS_LEVEL
 
 MAX_SENDERS: Final = 250_000
 MAX_SENDERS_OF_CALLER: Final = 2_000
@@ -94,7 +95,7 @@ class _Sender:
 
 @final
 class Stamping:
-    """Checks the stamps that arrive at one node, encodes them for the log, and limits the number of senders.
+    """Checks the stamps that arrive at one node, encodes them and the keys for the log, and limits the senders.
 
     A sender counts against its caller's limit while it is in the engine's table of senders, or while one of its
     commands could still add it to that table.
@@ -128,6 +129,12 @@ class Stamping:
         """
         row = self._service.state.exchange.senders.rows.get(sender.logged)
         return max(minute_of(sender.until), 0 if row is None else int(row.until)) + 1 >= minute_of(now)
+
+    def mark_of(self, caller: Caller) -> bytes:
+        """Returns the mark that precedes the caller's commands in the log. It is empty below KEYS_LEVEL."""
+        if self._service.state.exchange.feature_level < KEYS_LEVEL:
+            return b""
+        return encode_mark(caller.key_id, caller.sees_all)
 
     def logged_batch(self, caller: Caller, stamp: Stamp, count: int) -> list[bytes]:
         """Checks the stamp of a batch, and returns an encoded stamp for each of its `count` commands.

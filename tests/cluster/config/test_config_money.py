@@ -4,11 +4,10 @@ import pytest
 from structlog.testing import capture_logs
 
 from raftbook.cluster.config.cluster_file import dumps, load_config
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node.event_log import log_refused_configuration
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.vocabulary.commands import AddAsset, AddInstrument, Deposit
-from raftbook.vocabulary.types import NEWEST_LEVEL, Number
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NEWEST_LEVEL, Number
 from tests.support.config_texts import MINIMAL, error_of, parse
 
 ASSETS = '[[assets]]\nasset = "BTC"\ndecimals = 8\n[[assets]]\nasset = "USDT"\ndecimals = 4\n'

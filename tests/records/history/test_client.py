@@ -11,7 +11,6 @@ import msgspec
 import pytest
 
 from raftbook.basics.jobs import Jobs
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node import history_client
 from raftbook.engine import Entry, Exchange, Run
 from raftbook.errors import NotReadyError
@@ -47,6 +46,7 @@ from raftbook.records.history.worker.messages import (
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.commands import RaiseLevel, Tick
 from raftbook.vocabulary.event_bytes import encode_plain
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN
 from tests.engine.script_commands import parse_command
 from tests.support.memory_node import ORIGIN, START_TIME, STEP, MemoryNode
 from tests.support.sample_orders import ACME, order, sell

@@ -9,6 +9,7 @@ from functools import partial
 import pytest
 
 from raftbook.formats.json import command_from_json, dumps
+from raftbook.records.history.lookups import Acts, Find, FindActs
 from raftbook.vocabulary.commands import RevokeKey
 from tests.extras.binance.ws_client import WsClient
 from tests.serving.interfaces.traders import (
@@ -88,6 +89,13 @@ async def test_an_order_is_entered_once_and_a_rejection_is_reported(enter):
             [command(op="set_account_status", account="alice", status="blocked")], wait_s=1
         )
         assert (await interface.buy(), orders_of(service)) == (REFUSED, 0)
+
+
+async def test_an_order_and_its_cancel_have_the_key_of_their_caller(enter):
+    async with enter() as (service, interface):
+        assert (await interface.buy(), await interface.cancel_all()) == (ACCEPTED, 1)
+        found = await service.history.ask(FindActs(Find("orders", 9), ALICE.key_id), Acts, timeout_s=1)
+    assert [(act.action, act.order_id) for act in found.acts] == [("order", 1), ("cancel", 1)]
 
 
 async def test_a_revoked_key_cannot_place_orders(enter):

@@ -20,7 +20,6 @@ import pytest
 from raftbook.basics.file_names import HISTORY_PATH
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.errors import RaftbookError
@@ -29,7 +28,7 @@ from raftbook.records.history.store import Store
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary import RawRun, encode_command, encode_entry
 from raftbook.vocabulary.commands import RaiseLevel, WaiveReferences
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NEWEST_LEVEL
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
 from tests.support.waiting import until
 

@@ -7,13 +7,12 @@ from typing import Final
 import msgspec
 
 from raftbook.errors import NotReadyError
-from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.lookups import Query, ReferenceQuery
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import result_of
-from raftbook.records.history.selection import items_of
+from raftbook.records.history.selection import items_of_entry
 from raftbook.records.history.store import Reader, Store
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
@@ -57,9 +56,7 @@ class MemoryHistory:
         return self._caught_up()
 
     def executed(self, result: EntryResult) -> None:
-        has_changes = self._state().exchange.feature_level >= CHANGES_LEVEL
-        told = result.events, result.event_count, result.filled, result.filled_count
-        self._items += items_of(*told, has_changes=has_changes)
+        self._items += items_of_entry(result, self._state().exchange.feature_level)
         self._size_bytes += len(result.events)
 
     def applied(self, index: int) -> None:

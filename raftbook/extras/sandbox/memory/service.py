@@ -12,7 +12,6 @@ from raftbook import __version__
 from raftbook.basics.jobs import Jobs
 from raftbook.cluster.config.cluster import BinanceConfig, Config, NodeConfig, SecurityConfig
 from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.node.feed_updater import FeedUpdater
 from raftbook.cluster.node.known_nodes import known_nodes
 from raftbook.cluster.node.leader_transfers import ONLY_VOTER
@@ -36,8 +35,9 @@ from raftbook.vocabulary.commands import (
     SetAccountLimits,
 )
 from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.key_bytes import NO_KEY_MARK
 from raftbook.vocabulary.readers.encoded_orders import EncodedOrder, Submission
-from raftbook.vocabulary.types import NEWEST_LEVEL
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NEWEST_LEVEL
 
 NODE: Final = NodeConfig(id="n1", peer_address="in-memory.invalid:2", api_address="in-memory.invalid:1")
 """The only node. Its addresses are invalid on purpose, so that no program can connect to them."""
@@ -110,7 +110,8 @@ class MemoryService:
     def execute(self, commands: Iterable[Command], origin: str) -> EntryResult:
         """Executes commands without the API's checks. On return, all holders of a settled contract are paid."""
         not_after = self.log_time_now + int(DEFAULT_NOT_AFTER_S * 1e9)
-        encoded = tuple([encode_command(command, not_after) for command in commands])
+        mark = b"" if origin == CONFIGURATION_ORIGIN else NO_KEY_MARK
+        encoded = tuple([mark + encode_command(command, not_after) for command in commands])
         result = self._apply([RawRun(origin, self._last_sequence(origin) + 1, encoded)])
         while self.state.exchange.has_unfinished_work:  # A leader would log these entries soon.
             self._apply([])
@@ -192,19 +193,19 @@ class MemoryService:
         *,
         wait_s: float,  # noqa: ARG002
         batch_of: str | None = None,  # noqa: ARG002
-        stamps: Sequence[bytes] = (),
+        prefixes: Sequence[bytes] = (),
     ) -> list[Report]:
         reports: list[Report] = []
-        self.enter(commands, reports.extend, stamps)
+        self.enter(commands, reports.extend, prefixes)
         return reports
 
     def enter(
         self,
         commands: Sequence[Submission],
         on_reports: Callable[[Sequence[Report]], None],
-        stamps: Sequence[bytes] = (),
+        prefixes: Sequence[bytes] = (),
     ) -> int:
-        assert not stamps, "the exchange service refuses stamps"
+        assert {*prefixes} <= {NO_KEY_MARK}, "the exchange service has no keys, and refuses stamps"
         decoded = [one.decoded() if isinstance(one, EncodedOrder) else cast("Command", one) for one in commands]
         for command in decoded:
             self.check_level(command)
@@ -214,7 +215,7 @@ class MemoryService:
         self.after_commands()
         return first_sequence
 
-    def enter_for_session(self, _account: str, _steps: Sequence[SessionStep], /) -> int:
+    def enter_for_session(self, _account: str, _steps: Sequence[SessionStep], _mark: bytes, /) -> int:
         raise NotEnabledError("an exchange in memory has no FIX sessions; use the sandbox")
 
     def stop_waiting(self, first_sequence: int) -> None:

@@ -22,6 +22,7 @@ from raftbook.serving.process.node import halt, transport_of
 from raftbook.vocabulary.commands import Command, Deposit, SessionCommand, SessionStep
 from raftbook.vocabulary.events import Rejection
 from raftbook.vocabulary.execution import EntryResult, Report
+from raftbook.vocabulary.key_bytes import NO_KEY_MARK
 from raftbook.vocabulary.readers.encoded_orders import Submission
 from raftbook.vocabulary.types import IDENTIFIER_PATTERN
 
@@ -65,10 +66,10 @@ class SandboxSubmissions(Submissions):
         *,
         wait_s: float,
         batch_of: str | None = None,
-        stamps: Sequence[bytes] = (),
+        prefixes: Sequence[bytes] = (),
     ) -> list[Report]:
         self._open_accounts(commands, batch_of)
-        reports = await super().submit(commands, wait_s=wait_s, batch_of=batch_of, stamps=stamps)
+        reports = await super().submit(commands, wait_s=wait_s, batch_of=batch_of, prefixes=prefixes)
         self._note_refusals(reports)
         return reports
 
@@ -76,31 +77,31 @@ class SandboxSubmissions(Submissions):
         self,
         commands: Sequence[Submission],
         on_reports: Callable[[Sequence[Report]], None],
-        stamps: Sequence[bytes] = (),
+        prefixes: Sequence[bytes] = (),
     ) -> int:
         def reported(reports: Sequence[Report]) -> None:
             self._note_refusals(reports)
             on_reports(reports)
 
         self._open_accounts(commands)
-        return super().enter(commands, reported, stamps)
+        return super().enter(commands, reported, prefixes)
 
-    def enter_for_session(self, account: str, steps: Sequence[SessionStep], /) -> int:
+    def enter_for_session(self, account: str, steps: Sequence[SessionStep], mark: bytes, /) -> int:
         self._open_accounts([step for step, _ in steps])
-        return super().enter_for_session(account, steps)
+        return super().enter_for_session(account, steps, mark)
 
     async def submit_own(self, commands: Sequence[Command]) -> list[Report]:
         """Submits the sandbox's own commands. They open no account, and their refusals are not kept."""
-        return await super().submit(commands, wait_s=WAIT_S)
+        return await super().submit(commands, wait_s=WAIT_S, prefixes=[NO_KEY_MARK] * len(commands))
 
     def enter_own(self, commands: Sequence[Submission], on_reports: Callable[[Sequence[Report]], None]) -> None:
         """Submits the sandbox's own commands without waiting. `on_reports` gets their reports."""
-        super().enter(commands, on_reports)
+        super().enter(commands, on_reports, [NO_KEY_MARK] * len(commands))
 
     def _open_accounts(self, commands: Sequence[Submission | SessionCommand], batch_of: str | None = None) -> None:
         """Submits play money for new accounts. No wait is needed: it executes before this node's later commands."""
         if deposits := self.play_money(getattr(command, "account", None) or "" for command in commands):
-            self.take(deposits, self._member.encoded(deposits), batch_of)
+            self.take(deposits, [(name, NO_KEY_MARK + raw) for name, raw in self._member.encoded(deposits)], batch_of)
 
     def _note_refusals(self, reports: Sequence[Report]) -> None:
         for report in reports:

@@ -632,15 +632,22 @@ class NaiveExchange(FundedRecords):
             is_still = book.status is TradingStatus.CLOSED and book not in map(self.book_of, self.live())
             refuse_unless(gives_assets and has_none and is_still, Reason.INSTRUMENT_EXISTS)
         instrument = judge_instrument(command, self.money.assets)
+        end = command.end_time
         if book is None:
+            refuse_unless(end is None or end > self.time or self.is_first_run, Reason.INVALID_SCHEDULE)
             book = self._open(instrument)
         else:
+            refuse_unless(end is None and command.status is None, Reason.INSTRUMENT_EXISTS)
             without_money = instrument._replace(
                 base_asset=None, quote_asset=None, maker_fee=None, taker_fee=None, fee_account=None, fee_asset=None
             )
             refuse_unless(without_money._replace(max_position=None) == book.instrument, Reason.INSTRUMENT_EXISTS)
             book.instrument = instrument
         self.tell_instrument(EventKind.INSTRUMENT_ADDED, book)
+        if command.status is not None and command.status is not TradingStatus.TRADING:
+            change_status(self, book, command.status)
+        if end is not None:
+            set_schedule(self, book, commands.SetSchedule(command.symbol, end_time=end))
 
     def _open(self, instrument: Instrument) -> NaiveBook:
         book = self.books[instrument.symbol] = NaiveBook(instrument, stepped_until=self.time)

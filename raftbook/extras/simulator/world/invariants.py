@@ -33,7 +33,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from raftbook.cluster.member.proposer import CONFIGURATION_ORIGIN
 from raftbook.cluster.replication.journal import REGULAR_COMMAND, Journal, ListedVoters
 from raftbook.cluster.replication.membership import decode_voters, is_majority
 from raftbook.cluster.replication.network.binding import decode_cluster_id
@@ -51,12 +50,11 @@ from raftbook.extras.simulator.world.machine import MAX_CLOCK_ERROR_NS, Machine
 from raftbook.extras.simulator.world.raft_rules import RaftRules
 from raftbook.extras.simulator.world.replay import Decided, InvariantError, replay, require
 from raftbook.extras.simulator.world.surroundings import Surroundings
-from raftbook.records.history.items import CHANGES_LEVEL
-from raftbook.records.history.selection import items_of
+from raftbook.records.history.selection import items_of_entry
 from raftbook.vocabulary import encode_command, split_entry
 from raftbook.vocabulary.commands import RaiseLevel
 from raftbook.vocabulary.execution import EntryResult, Execution
-from raftbook.vocabulary.types import NEWEST_LEVEL, NO_ORIGIN
+from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NEWEST_LEVEL, NO_ORIGIN
 
 UNIQUE_BYTES: Final = 32
 """An entry longer than this is unlikely to match other bytes on the disk by chance."""
@@ -347,8 +345,7 @@ class Invariants:
         check_money(node.state.exchange)
         self.recoveries["an entry is cut"] += result.is_cut
         if index not in self.history:
-            told = result.events, result.event_count, result.filled, result.filled_count
-            self.history[index] = items_of(*told, has_changes=node.state.exchange.feature_level >= CHANGES_LEVEL)
+            self.history[index] = items_of_entry(result, node.state.exchange.feature_level)
             self.refused.update((one.origin, one.sequence) for one in result if not one.accepted)
             for run in result.runs:
                 for position, (reason, _) in (run.skips or {}).items():

@@ -1,6 +1,6 @@
 """The document types of reports, fills, account balances and the ranking."""
 
-from typing import Literal, NotRequired, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 from raftbook.formats.json.documents.records import Balance, Event, Hold, Order, Position, SideName
 from raftbook.formats.json.documents.values import (
@@ -12,7 +12,7 @@ from raftbook.formats.json.documents.values import (
 )
 from raftbook.vocabulary.fields import Account as AccountName
 from raftbook.vocabulary.fields import Asset as AssetName
-from raftbook.vocabulary.fields import ClientOrderId, Index, OrderId, Reference, Symbol, Time
+from raftbook.vocabulary.fields import ClientOrderId, Index, KeyId, OrderId, Reference, Symbol, Time
 
 
 class Omitted(TypedDict):
@@ -111,6 +111,28 @@ class Payment(TypedDict):
     detail: NotRequired[str]
     refused_at: NotRequired[Time]
     complete_from: NotRequired[Index]
+
+
+class Act(TypedDict):
+    """One thing that a command did, and the API key that sent it.
+
+    `key` is `known`, with a `key_id`, or `none`, as on a venue without keys. It is `unknown` before feature level 11,
+    and where the history has lost the entry. A `replace`, a `cancel` and a `payment` have their `event`. An act of an
+    `admin`, and the opening of a hold, have their `command`. Only a key's activity has `fills`, and each
+    `order` as it is now.
+    """
+
+    action: Literal["order", "replace", "cancel", "payment", "admin"]
+    log_index: NotRequired[Index]
+    timestamp: NotRequired[Time]
+    order_id: NotRequired[OrderId]
+    key: Literal["known", "none", "unknown"]
+    key_id: NotRequired[KeyId]
+    for_all_accounts: NotRequired[bool]
+    event: NotRequired[Event]
+    command: NotRequired[dict[str, Any]]
+    order: NotRequired[Order]
+    fills: NotRequired[list[Fill]]
 
 
 class LedgerLine(TypedDict):

@@ -6,6 +6,7 @@ so that other searches can run.
     scan.py       which history blocks a search reads
     filters.py    which of their items match a query
     orders.py     the events of given orders
+    acts.py       what a key did, and which keys sent an order or a payment
     pages.py      pages of items and of ledger lines
     candles.py    aggregates, candles and the figures of tickers
     copies.py     items and checksums for other nodes

@@ -3,6 +3,7 @@
 from raftbook.records.history.lookups import (
     Find,
     FindAcceptances,
+    FindActs,
     FindAggregates,
     FindBalances,
     FindCandles,
@@ -23,6 +24,7 @@ from raftbook.records.history.lookups import (
     Query,
     ReferenceQuery,
 )
+from raftbook.records.history.search.acts import find_acts
 from raftbook.records.history.search.balances import find_balances
 from raftbook.records.history.search.candles import find_aggregates, find_candles, find_days, find_windows
 from raftbook.records.history.search.copies import find_checksum, find_extent, find_items
@@ -66,6 +68,8 @@ def answer(reader: Reader, question: Query) -> Steps[object]:
             steps = find_changes(reader, question)
         case FindLastTrades():
             steps = find_last_trades(reader, question)
+        case FindActs():
+            steps = find_acts(reader, question)
         case FindItems():
             steps = find_items(reader, question)
         case FindStretch():

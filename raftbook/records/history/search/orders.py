@@ -31,7 +31,7 @@ _ORDERS_PER_STEP: Final = 16
 _order_id_of: Final[Callable[[Head], int]] = attrgetter("number")
 
 
-class _AcceptanceTimes:
+class AcceptanceTimes:
     """Looks up when orders were accepted. Caches each block's acceptance records, since lookups tend to cluster."""
 
     def __init__(self, reader: Reader) -> None:
@@ -41,21 +41,21 @@ class _AcceptanceTimes:
         self._blocks: list[tuple[int, list[Head]]] = []
         """The cached blocks, parallel to `_first_ids`. Each is (end of its range of order ids, acceptance records)."""
 
-    def of(self, order_id: int) -> int:
-        """Returns the order's acceptance time in ns, or 0 if it is unknown."""
+    def mark_of(self, order_id: int) -> Head | None:
+        """Returns the ACCEPTED item of the entry that accepted the order, or None if that is unknown."""
         marks = self._fresh
         if not marks or order_id < _order_id_of(marks[0]):
             marks = self._marks_for(order_id)
         place = bisect_right(marks, order_id, key=_order_id_of)
         if not place:
-            return 0
+            return None
         mark = marks[place - 1]
         gap = next((gap for gap in self._gaps if gap.up_to > mark.log_index), None) if self._gaps else None
         if gap is not None and order_id != mark.number:
             following = marks[place:] or self._marks_after(order_id)
             if not following or following[0].log_index > gap.up_to:
-                return 0  # The order may have been accepted during log entries that the history lacks.
-        return mark.timestamp
+                return None  # The order may have been accepted during log entries that the history lacks.
+        return mark
 
     def _marks_for(self, order_id: int) -> list[Head]:
         """Returns the ACCEPTED items of the block that records the order's acceptance, or of an earlier block."""
@@ -80,10 +80,10 @@ class _AcceptanceTimes:
 
 
 def _acceptance_times(reader: Reader, order_ids: Iterable[int]) -> Steps[list[int]]:
-    accepted = _AcceptanceTimes(reader)
+    accepted = AcceptanceTimes(reader)
     times = []
     for count, order_id in enumerate(order_ids, 1):
-        times.append(accepted.of(order_id))
+        times.append(0 if (mark := accepted.mark_of(order_id)) is None else mark.timestamp)
         if count % _ORDERS_PER_STEP == 0:
             yield
     return times
@@ -101,7 +101,7 @@ def find_acceptances(reader: Reader, question: FindAcceptances) -> Steps[Accepta
 
 def find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
     connection, wanted = reader.connection, {*question.order_ids}
-    of_account = Find("orders", 0, accounts=(question.account,))
+    of_account = Find("orders", 0, accounts=None if question.account is None else (question.account,))
     parts = needles_of(of_account)
     ends: dict[int, bytes] = {}
 

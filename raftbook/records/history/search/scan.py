@@ -118,13 +118,16 @@ def needles_of(question: Find) -> list[bytes] | None:
     return None if values is None else [*map(encode_plain, values)]
 
 
-def pieces_of_order(reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool) -> Iterator[list[bytes]]:
+def pieces_of_order(
+    reader: Reader, order_id: int, fresh: list[bytes], *, newest_first: bool, from_index: int = 0
+) -> Iterator[list[bytes]]:
     """Returns the items that may concern an order, block by block. `fresh` holds the items not in a block yet."""
     # Unconverted blocks of earlier releases are not indexed by order, and are skipped.
     connection = reader.connection
     accepted_in = block_of_order(connection, order_id)
+    first = block_at(connection, "last_index", from_index) or MAX_INTEGER if from_index else accepted_in
     numbers = blocks_of_order(
-        connection, reader.newest, order_id, accepted_in, HistoryBlocks(accepted_in, MAX_INTEGER, newest_first)
+        connection, reader.newest, order_id, accepted_in, HistoryBlocks(first, MAX_INTEGER, newest_first)
     )
     blocks = (read_block(connection, number, [encode_plain(order_id)]) for number in numbers)
     return chain([fresh], blocks) if newest_first else chain(blocks, [fresh])

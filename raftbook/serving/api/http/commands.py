@@ -87,6 +87,8 @@ COMMAND_ENDPOINTS: Final = (
         "Orders",
         """Enters an order. Without `client_order_id` it gets one, which is in the report.
 
+        A trader's command without `account` is for the key's account if that has only one, and otherwise for `default`.
+
         An order sent again with the same `client_order_id`, or without one but with the same header `Idempotency-Key`,
         is not entered twice: the answer has its current state.""",
         ("POST", "/v1/orders"),
@@ -115,8 +117,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "replace",
         "Orders",
-        """Changes an order. Fields that are not given stay as they are. The account is `default` if none is
-        given.
+        """Changes an order. Fields that are not given stay as they are.
 
         With `symbol`, in the query or in the body, the order changes only if it is in that instrument.
 
@@ -129,7 +130,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "cancel",
         "Orders",
-        """Cancels an order, and the other orders of its list. The account is `default` if none is given.
+        """Cancels an order, and the other orders of its list.
 
         With `symbol`, the order is canceled only if it is in that instrument.""",
         ("DELETE", BY_ID, ACCOUNT, SYMBOL, VALID_FOR),
@@ -221,7 +222,7 @@ COMMAND_ENDPOINTS: Final = (
     *_endpoints(
         "set_schedule",
         "Market",
-        """Replaces the whole schedule of an instrument. An empty object removes it.
+        """Replaces the whole schedule of an instrument. So repeat an `end_time` to keep it. An empty object removes it.
 
         Leave out `offsets`: the node adds those of the `time_zone` for the next ten years.""",
         ("POST", "/v1/instruments/{symbol}/schedule"),
@@ -229,6 +230,7 @@ COMMAND_ENDPOINTS: Final = (
             "time_zone": "Europe/Berlin",
             "days": ["mon", "tue", "wed", "thu", "fri"],
             "phases": [{"at": "09:00", "status": "trading"}, {"at": "17:30", "status": "closed"}],
+            "end_time": 4_102_444_800_000_000_000,
         },
     ),
     *_endpoints(

@@ -22,6 +22,7 @@ from raftbook.records.history.ledger import LedgerChange
 from raftbook.records.history.lookups import (
     CLOSES,
     TAKER,
+    Acts,
     Checksum,
     Find,
     FindChecksum,
@@ -85,13 +86,8 @@ _ROWS_CURSOR: Final = Parameter(
 )
 FROM_TIME: Final = time_parameter("from_time", "Leave out what happened before this time.", default=0)
 TO_TIME: Final = time_parameter("to_time", "Leave out what happened at this time or later.", default=MAX_INTEGER)
-PAGE: Final = (
-    FROM_TIME,
-    TO_TIME,
-    SORT,
-    CURSOR,
-    integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100),
-)
+LIMIT: Final = integer_parameter("limit", "How many to return at most.", minimum=1, maximum=10_000, default=100)
+PAGE: Final = (FROM_TIME, TO_TIME, SORT, CURSOR, LIMIT)
 _ORDER_ID: Final = integer_parameter("order_id", "Only those of this order, the oldest first.", minimum=1)
 _CHECKSUM_FROM: Final = integer_parameter("checksum_from", "Include a checksum from this log index on.", minimum=1)
 _CHECKSUM_TO: Final = integer_parameter("checksum_to", "The last log index of the checksum.", default=MAX_INTEGER)
@@ -106,7 +102,7 @@ OWNER: Final = Parameter(
 )
 STRETCH_ITEMS: Final = 4_096
 _TAG: Final = "History"
-_What = Literal["trades", "fills", "orders", "transfers", "holds", "settlements"]
+_What = Literal["trades", "fills", "orders", "transfers", "holds", "payment", "settlements"]
 
 
 async def answer_from_history(
@@ -117,15 +113,15 @@ async def answer_from_history(
     **conditions: Any,
 ) -> HttpAnswer:
     """Returns one page of history items that match `conditions` and the request's `symbol`, `order_id` and PAGE."""
-    question = _question(query, what, **conditions)
-    log_index = await _settle_page(service, query, question)
+    question = page_question(query, what, **conditions)
+    log_index = await settle_page(service, query, question)
     if question.reference is not None and question.accounts is not None:
         since, until, *_ = await service.whereabouts_of(question.accounts[0], question.reference, query["wait_s"])
         question = structs.replace(
             question, from_time=max(since, question.from_time), to_time=min(until, question.to_time)
         )
     page = await service.reads.history.ask(question, Page, timeout_s=query["wait_s"])
-    return HttpAnswer(Items(page.answers, write), log_index, headers=_headers_of(page))
+    return HttpAnswer(Items(page.answers, write), log_index, headers=headers_of(page))
 
 
 def of_reference(query: Query, accounts: tuple[str, ...] | None) -> str | None:
@@ -148,22 +144,22 @@ def of_payment(query: Query, caller: Caller) -> dict[str, Any]:
     return {"accounts": (owner,), "reference": reference, "readable": accounts}
 
 
-def _question(query: Query, what: _What, **conditions: Any) -> Find:
+def page_question(query: Query, what: _What, **conditions: Any) -> Find:
     order_id, cursor = query.values.get("order_id"), query["cursor"]
     return Find(
         what,
         query["limit"],
         symbol=query.values.get("symbol"),
         order_id=order_id,
-        from_time=query["from_time"],
-        to_time=query["to_time"],
+        from_time=query.values.get("from_time", 0),
+        to_time=query.values.get("to_time", MAX_INTEGER),
         cursor=cursor and tuple(map(int, cursor.split("-"))),  # The parameter's pattern guarantees two numbers.
-        newest_first=query["sort"] == "newest" and order_id is None,
+        newest_first=query.values.get("sort") == "newest" and order_id is None,
         **conditions,
     )
 
 
-async def _settle_page(service: NodeExchangeService, query: Query, page: Find) -> int:
+async def settle_page(service: NodeExchangeService, query: Query, page: Find) -> int:
     """Like `settle_read`, but also waits for the cursor's log index.
 
     The cursor may come from a node that is ahead of this one. Without the wait, the page could skip items.
@@ -171,7 +167,7 @@ async def _settle_page(service: NodeExchangeService, query: Query, page: Find) -
     return await settle_read(service, query, least_index=0 if page.cursor is None else page.cursor[0])
 
 
-def _headers_of(page: Page | Lines) -> dict[str, str]:
+def headers_of(page: Page | Lines | Acts) -> dict[str, str]:
     headers = {COMPLETE_HEADER: str(page.complete_from)}
     if page.cursor is not None:
         headers[CURSOR_HEADER] = "-".join(map(str, page.cursor))
@@ -315,12 +311,12 @@ class HistoryHandlers(Handlers):
         accounts = caller_of(request.scope).accounts_for(query["account"])
         if accounts is None or len(accounts) != 1:
             malformed("account", "missing; a ledger is that of one account, so name it")
-        paging = _question(query, "transfers")
-        log_index = await _settle_page(self._service, query, paging)
+        paging = page_question(query, "transfers")
+        log_index = await settle_page(self._service, query, paging)
         account, asset = accounts[0], query["asset"]
         question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
-        return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=_headers_of(page))
+        return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=headers_of(page))
 
     @read_endpoint("/v1/history/rows", answers.HistoryRows, query=(_ROWS_CURSOR,), problems=OTHER_HISTORY, tag=_TAG)
     async def list_rows(self, request: Request, query: Query) -> HttpAnswer:

@@ -13,6 +13,7 @@ from msgspec import UNSET
 from raftbook.basics.near_names import nearest
 from raftbook.errors import InvalidCommandError, ProblemError
 from raftbook.formats.json import (
+    DEFAULT_ACCOUNT,
     MAX_COMMAND_JSON_BYTES,
     OPERATIONS,
     fields_from_json,
@@ -116,18 +117,18 @@ _random_id: Final = random_client_order_id
 _values_of: Final = msgspec.structs.astuple
 
 
-def read_plain_commands(messages: Sequence[bytes], first: int) -> list[CommandRequest]:
+def read_plain_commands(messages: Sequence[bytes], first: int, account: str) -> list[CommandRequest]:
     """Parses `messages` from index `first` on, and stops at the first one that `read_plain_command` cannot parse."""
     requests = []
     for place in range(first, len(messages)):
-        request = read_plain_command(messages[place])
+        request = read_plain_command(messages[place], account)
         if request is None:
             break
         requests.append(request)
     return requests
 
 
-def read_plain_command(data: bytes) -> CommandRequest | None:
+def read_plain_command(data: bytes, account: str = DEFAULT_ACCOUNT) -> CommandRequest | None:
     """The fast path: decodes a JSON order, cancel or transfer in one pass, with the same checks as any command.
 
     Returns None for other frames and for invalid ones. Those go to `read_frame`, which finds the request id for the
@@ -138,7 +139,7 @@ def read_plain_command(data: bytes) -> CommandRequest | None:
     try:
         form = _decode_plain_frame(data)
         given = _values_of(form)
-        command = command_from_values(type(form), given, _random_id)
+        command = command_from_values(type(form), given, _random_id, None, False, account)
         expire_time = getattr(command, "expire_time", None)
         if expire_time is not None and expire_time < LEAST_TIME:
             return None

@@ -144,7 +144,7 @@ class _Session(SerialConversation):
         may_be_plain = is_text and self._channel.TAKES_COMMANDS
         taken = 0
         while True:
-            if may_be_plain and (requests := read_plain_commands(messages, taken)):
+            if may_be_plain and (requests := read_plain_commands(messages, taken, self._channel.caller.account)):
                 self._malformed_in_a_row = 0
                 self._channel.enter(requests)
                 taken += len(requests)

@@ -69,6 +69,8 @@ NEEDED = {
     "GET /v1/ended-holds": Role.READ,
     "GET /v1/past-balances": Role.READ,
     "GET /v1/payment": Role.READ,
+    "GET /v1/sent-by": Role.READ,
+    "GET /v1/keys/{key_id}/activity": Role.ADMIN,
     "POST /v1/repeats": Role.MONEY,
     "GET /v1/instruments": Role.READ,
     "GET /v1/instruments/{symbol}/payout": Role.READ,

@@ -23,11 +23,10 @@ from tests.support.sample_orders import order, sell
     ("method", "path", "body"),
     [
         ("POST", "/v1/orders", sell("b2")),
-        ("POST", "/v1/orders", {name: value for name, value in order("d1").items() if name != "account"}),
         ("DELETE", "/v1/orders?account=bob", None),
         ("DELETE", "/v1/orders/by-client-id/bob/b1", None),
         ("DELETE", "/v1/orders/1?account=bob", None),
-        ("DELETE", "/v1/orders/1", None),
+        ("GET", "/v1/sent-by?order_id=1&account=bob", None),
         ("PATCH", "/v1/orders/by-client-id/bob/b1", {"quantity": "1"}),
         ("PATCH", "/v1/orders/1", {"account": "bob", "quantity": "1"}),
         ("PATCH", "/v1/orders/1?account=bob", {"quantity": "1"}),
