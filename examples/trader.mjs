@@ -2,12 +2,17 @@
 //
 //     RAFTBOOK_API_KEY=rb_trade_… node examples/trader.mjs http://127.0.0.1:8101,http://127.0.0.1:8102 alice
 //
-// Node 20 needs `node --experimental-websocket`. With TLS, set NODE_EXTRA_CA_CERTS=certs/ca.pem. Without a key, it signs nothing.
+// With TLS, set NODE_EXTRA_CA_CERTS=certs/ca.pem. Without a key, it signs nothing. At your own instance, a token replaces the key,
+// and you can delete `authentication`. The account is then that of the instance's key:
+//
+//     raftbook instance start --token-file token …
+//     RAFTBOOK_TOKEN_FILE=token node examples/trader.mjs http://127.0.0.1:8100
 
 import { createHash, createPrivateKey, randomBytes, randomUUID, sign } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const [urls, account] = [(process.argv[2] ?? "http://127.0.0.1:8101").split(","), process.argv[3] ?? "alice"];
+const [urls, account] = [(process.argv[2] ?? "http://127.0.0.1:8101").split(","), process.argv[3] ?? (process.env.RAFTBOOK_TOKEN_FILE ? undefined : "alice")];
 const SYMBOL = "ACME";
 const SILENCE_MS = 3_000; // A node that sends nothing for this long has failed.
 const VALID_MS = 10_000; // An order may enter the log for this long.
@@ -98,6 +103,8 @@ async function useNode(url) {
   const ready = await fetch(`${url}/readyz`, { signal: AbortSignal.timeout(SILENCE_MS) });
   if (!ready.ok) throw new Error((await ready.json().catch(() => null))?.detail ?? `a proxy answers ${ready.status}`);
   logTimeAheadMs = Math.round(Number(ready.headers.get("Raftbook-Log-Time")) / 1e6) - Date.now();
+  const { RAFTBOOK_API_KEY: key, RAFTBOOK_TOKEN_FILE: tokenFile } = process.env;
+  const token = tokenFile && readFileSync(tokenFile, "utf8"); // Each start of the instance writes a new one.
   const socket = new WebSocket(`${url.replace(/^http/, "ws")}/v1/stream`);
   let [heardAt, watch] = [Date.now()];
   try {
@@ -109,8 +116,8 @@ async function useNode(url) {
       socket.onerror = socket.onclose = () => reject(new Error("the connection has ended"));
       socket.onopen = () => {
         send = (message) => socket.send(JSON.stringify(message));
-        const key = process.env.RAFTBOOK_API_KEY;
-        if (key) send(authentication(key, ready.headers.get("Raftbook-Node")));
+        if (token) send({ op: "authenticate", token });
+        else if (key) send(authentication(key, ready.headers.get("Raftbook-Node")));
         subscribe();
         for (const id of waiting.keys()) sendOrder(id);
       };
@@ -132,7 +139,6 @@ async function useNode(url) {
 }
 
 async function stayConnected() {
-  if (globalThis.WebSocket === undefined) fail("use Node 22 or later, or run `node --experimental-websocket`");
   for (let attempt = 0; ; attempt += 1) {
     const url = urls[attempt % urls.length];
     await useNode(url).catch((error) => console.error(`leaving ${url}: ${error.cause?.message ?? error.message}`));

@@ -11,6 +11,7 @@ import time
 import weakref
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
+from secrets import compare_digest
 from typing import Any, Final, Literal, NoReturn, cast
 
 from raftbook.basics.near_names import check_symbol
@@ -21,9 +22,11 @@ from raftbook.client.transport import binary
 from raftbook.client.values.answers import Answer
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.errors import NotReadyError, OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
+from raftbook.formats.json import DEFAULT_ACCOUNT
 from raftbook.instance.auditor import Auditor
 from raftbook.instance.forwarding import Forwarding
 from raftbook.instance.relay import Relay, document_of
+from raftbook.instance.token_file import TOKEN
 from raftbook.instance.venue import VENUE, Venue
 from raftbook.records.feed import AccountBalances, AccountOrders, AccountPositions, Channel, MarketChannel
 from raftbook.security.authentication import unauthenticated
@@ -60,18 +63,38 @@ def _only(key: KeyRecord, key_id: str) -> KeyRecord:
     return key
 
 
+class _OwnKey(Keys):
+    """The instance's key. If `token` is set, that bearer token acts as the key."""
+
+    def __init__(self, origin: str, key: KeyRecord, token: str, rivals_ahead_ns: Callable[[], list[int]]) -> None:
+        super().__init__(origin, partial(_only, key), rivals_ahead_ns)
+        self._key, self._token = key, token
+
+    def of_token(self, token: str) -> KeyRecord:
+        if not TOKEN.fullmatch(token):
+            return super().of_token(token)
+        if not compare_digest(token, self._token):
+            raise unauthenticated(
+                "this token is not that of this instance; each start writes a new one to --token-file"
+            )
+        return self._key
+
+
 class InstanceService(ExchangeService):
     """Serves the clients of an instance: market data from the local books, and all else through the venue.
 
     `key` is the instance's own API key, or None. `origin` names the instance and its start, for request signatures.
     """
 
-    def __init__(self, client: RaftbookClient, auditor: Auditor, key: KeyRecord | None, origin: str) -> None:
-        keys = None if key is None else Keys(origin, partial(_only, key), self._log_time_ahead_ns)
+    def __init__(
+        self, client: RaftbookClient, auditor: Auditor, key: KeyRecord | None, origin: str, token: str = ""
+    ) -> None:
+        keys = None if key is None else _OwnKey(origin, key, token, self._log_time_ahead_ns)
         rules = Rules(current=None if keys is None else keys.current)
         super().__init__(LimitsConfig(), rules, keys)
         is_for_all = key is None or ALL_ACCOUNTS in key.accounts
         self.venue = Venue(client, auditor.tape_reader.watch if is_for_all else lambda _: None)
+        self.venue.account = DEFAULT_ACCOUNT if key is None else key.only_account or DEFAULT_ACCOUNT
         self.venue.on_refused = partial(setattr, auditor.tape_reader, "doubts_voters", True)
         self.auditor = auditor
         self.forwarding = Forwarding(self.venue)

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 HIDDEN: Final = "…"
 
-_API_KEY: Final = re.compile(r"(rb_(?:read|trade|money|admin|join)_[a-z0-9]+_)[A-Za-z0-9_.\-]+", re.ASCII)
+_API_KEY: Final = re.compile(r"(rb_(?:read|trade|money|admin|join|token)_[a-z0-9]+_)[A-Za-z0-9_.\-]+", re.ASCII)
 # A word contains at most one URL. In JSON, a backslash ends the word (\" and \n), unless it starts a \u escape. On a
 # terminal, a colour code ends it.
 _WORD: Final = re.compile(r'(?:[^\s"\\,\x1b]|\\u|,(?!https?://))+')
