@@ -57,7 +57,7 @@ class NodeTls:
         self._node_id = node_id
         self._hosts = hosts
         self._certificate = files.certificate_file.read_bytes()
-        # `reload` updates only `expires_at`, since the contexts keep the CA that they loaded at startup.
+        self._authority = files.ca_file.read_bytes()
         self.expires_at, self.ca_expires_at = expiry
         self.for_clients = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.for_clients.set_alpn_protocols([_HTTP])
@@ -95,7 +95,10 @@ class NodeTls:
 
         If it raises CertificateError, nothing has changed.
         """
-        self.expires_at = check_node_files(self.files, self._node_id, self._hosts, now=now).certificate
+        expiry = check_node_files(self.files, self._node_id, self._hosts, now=now)
+        if self.files.ca_file.read_bytes() != self._authority:  # An SSLContext cannot forget a CA.
+            raise CertificateError(f"{self.files.ca_file} has changed; restart {self._node_id}, which then reads it")
+        self.expires_at = expiry.certificate
         for context in self._contexts:
             context.load_cert_chain(self.files.certificate_file, self.files.key_file)
         before, self._certificate = self._certificate, self.files.certificate_file.read_bytes()

@@ -326,6 +326,12 @@ def test_a_renewed_certificate_is_used_for_handshakes_after_a_reload(tmp_path: P
     assert abs(tls.expires_at - datetime.now(UTC) - timedelta(days=50)) < timedelta(days=1)
     assert handshake(tls.accepting_peers, tls.dialling_peers, "n1").getpeercert()["serialNumber"] != before
 
+    authority = (tmp_path / "ca.pem").read_bytes()
+    make_certificates(tmp_path / "next", [])
+    (tmp_path / "ca.pem").write_bytes(authority + (tmp_path / "next" / "ca.pem").read_bytes())
+    with pytest.raises(CertificateError, match=r"ca\.pem has changed; restart n1"):
+        tls.reload(now=datetime.now(UTC))
+
     expire(folder, "n1")
     with pytest.raises(CertificateError, match="it expired on"):
         tls.reload(now=datetime.now(UTC))
