@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import sqlite3
 import stat
 import sys
 import time
@@ -18,7 +19,6 @@ from functools import partial
 from pathlib import Path
 from tempfile import SpooledTemporaryFile
 from typing import Final
-lazy import sqlite3
 
 import msgspec
 import typer

@@ -81,7 +81,9 @@ async def test_a_node_imports_nothing_of_its_own_while_it_serves(tmp_path, monke
 
 
 @pytest.mark.system
-@pytest.mark.parametrize(("words", "mode"), [("book --help", "all"), ("instance start --help", "normal")])
+@pytest.mark.parametrize(
+    ("words", "mode"), [("book --help", "all"), ("book --watch --help", "normal"), ("instance start --help", "normal")]
+)
 def test_only_a_short_command_makes_all_imports_lazy(words, mode):
     code = "import sys; from cli.main import app; app(standalone_mode=False); print(sys.get_lazy_imports())"
     done = subprocess.run([sys.executable, "-c", code, *words.split()], capture_output=True, text=True, check=True)
