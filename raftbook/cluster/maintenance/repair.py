@@ -1,5 +1,6 @@
 """Repairs of a stopped node: `node rebuild` sets its files aside, and `node recover` makes it the only voter."""
 
+import errno
 import time
 from collections.abc import Mapping
 from contextlib import closing
@@ -14,13 +15,13 @@ from raftbook.cluster.maintenance.inquiries import ask_members
 from raftbook.cluster.member.signing_key import copy_key
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
-from raftbook.cluster.offline.node_folder import refuse_backup
+from raftbook.cluster.offline.node_folder import own_entries, refuse_backup
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.cluster.replication.network.inquiry import Greeting
 from raftbook.cluster.replication.network.messages import ClusterNotice, LogNotice
-from raftbook.cluster.replication.storage.disk import FileDisk
+from raftbook.cluster.replication.storage.disk import FileDisk, replace_file
 from raftbook.errors import (
     ConfigError,
     DamagedLogError,
@@ -76,12 +77,20 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
         aside = folder.with_name(f"{folder.name}.set-aside-{stamp}")
         # Delete the reserve file. It holds no data, and the new folder needs its space.
         disk.reserve(0)
-        folder.rename(aside)
+        try:
+            folder.rename(aside)
+        except OSError as error:
+            if error.errno != errno.EBUSY and not folder.is_mount():
+                raise
+            aside = folder / aside.name  # A mount point cannot be moved.
         with closing(FileDisk(folder)) as new, closing(FileDisk(aside)) as old:
+            # Write the note first, and move the oldest segment first. A crash then leaves no log that lacks its end.
             note = f"`raftbook node rebuild` moved the earlier files to {aside.name}\n"
-            new.create(REBUILT_NAME)
-            new.append(REBUILT_NAME, note.encode())
-            new.sync(REBUILT_NAME)
+            replace_file(new, REBUILT_NAME, note.encode())
+            for path in sorted(own_entries(folder)):
+                if path.name not in (REBUILT_NAME, "lock") and ".set-aside-" not in path.name:
+                    path.rename(aside / path.name)
+            old.sync_directory()
             new.sync_directory()
             copy_key(old, new, node_id)  # Keep the signing key, so the published list of voters stays valid.
     except OSError as error:

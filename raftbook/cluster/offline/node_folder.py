@@ -15,6 +15,16 @@ UNFINISHED_NAME: Final = "backup.unfinished"
 RESTORING_NAME: Final = "restore.unfinished"
 
 
+def has_files(folder: Path) -> bool:
+    """Whether `folder` exists, and is not an empty folder. A new volume counts as empty. Raises OSError."""
+    return folder.exists() and (not folder.is_dir() or any(own_entries(folder)))
+
+
+def own_entries(folder: Path) -> list[Path]:
+    """Lists a folder, without the `lost+found` of a volume."""
+    return [one for one in folder.iterdir() if one.name != "lost+found"]
+
+
 def refuse_backup(folder: Path) -> None:
     """Raises DataFolderError if no node may use `folder`: it is a backup, is within one, or is half restored.
 
@@ -44,9 +54,9 @@ def find_node_folder(data_dir: Path) -> Path:
             f"there is no folder {data_dir}; give the folder of a node, such as data/n1, with --data-dir"
         )
     try:
-        if _holds_a_log(data_dir):
+        if holds_a_log(data_dir):
             return data_dir
-        held = sorted(Path(entry.path) for entry in os.scandir(data_dir) if entry.is_dir() and _holds_a_log(entry.path))
+        held = sorted(one for one in own_entries(data_dir) if one.is_dir() and holds_a_log(one))
     except OSError as error:
         raise StorageError(
             f"cannot read {error.filename or data_dir}: {error.strerror}; check that you have permission to read it"
@@ -64,7 +74,7 @@ def find_node_folder(data_dir: Path) -> Path:
     return held[0]
 
 
-def _holds_a_log(folder: Path | str) -> bool:
+def holds_a_log(folder: Path) -> bool:
     with os.scandir(folder) as entries:
         return any(is_segment_name(entry.name) for entry in entries)
 

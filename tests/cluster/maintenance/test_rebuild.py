@@ -12,6 +12,7 @@ from raftbook.cluster.node.known_nodes import KeptNodes
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.errors import ConfigError, DataFolderError
 from raftbook.vocabulary.records import NodeRecord
+from tests.support.small_file_system import small_file_system
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
@@ -26,6 +27,17 @@ def test_rebuild_moves_the_old_data_folder_aside_with_its_files_intact(tmp_path)
     assert aside == tmp_path / "n2.set-aside-20260102T030405.000000Z"
     assert (aside / "log-0000000000000001").read_bytes() == b"damaged"
     assert [path.name for path in folder.iterdir()] == ["rebuilt.txt"]
+
+
+def test_rebuild_sets_the_files_of_a_mount_point_aside_within_it(tmp_path):
+    with small_file_system(folder := tmp_path / "n2", 1 << 20):
+        (folder / "lost+found").mkdir()
+        moved = []
+        for day in (1, 2):
+            (folder / "log-0000000000000001").write_text(f"damaged {day}")
+            moved.append(set_aside(load_config("local-3", {}), "n2", tmp_path, NOW.replace(day=day)))
+        assert [(aside / "log-0000000000000001").read_text() for aside in moved] == ["damaged 1", "damaged 2"]
+        assert {path.name for path in {*folder.iterdir()} - {*moved}} == {"lock", "lost+found", "rebuilt.txt"}
 
 
 def test_rebuild_frees_the_disk_reserve_of_the_old_folder(tmp_path):
