@@ -12,6 +12,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
+import tzdata.zoneinfo  # type: ignore[import-untyped]
+
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import Command, SetSchedule
 from raftbook.vocabulary.fields import LAST_OFFSET_FROM_S, OFFSETS, Offset
@@ -69,6 +71,11 @@ def warning_of_days(command: SetSchedule) -> str | None:
     )
 
 
+def load_zones() -> None:
+    """Loads the names of the zones. A server does that first: without descriptors, it would miss some for ever."""
+    _zones()
+
+
 @cache
 def _zones() -> frozenset[str]:
     return frozenset(zoneinfo.available_timezones() - {"localtime"})
@@ -79,7 +86,7 @@ def _newest_rules(name: str) -> zoneinfo.ZoneInfo:
 
     Python would always prefer the system.
     """
-    folders = [*map(Path, zoneinfo.TZPATH), Path(str(files("tzdata.zoneinfo")))]
+    folders = [*map(Path, zoneinfo.TZPATH), Path(str(files(tzdata.zoneinfo)))]
     newest = max((folder for folder in folders if (folder / name).is_file()), key=_version_of)
     with (newest / name).open("rb") as file:
         return zoneinfo.ZoneInfo.from_file(file, name)

@@ -14,6 +14,7 @@ import typer
 from cli.common import options
 from cli.display.errors import WrongUsageError, tell
 from cli.display.output import print_json, wants_table
+from raftbook.basics.file_names import CLUSTER_NOTE_NAME
 from raftbook.errors import AddressInUseError, CertificateError, ConfigError, RaftbookError
 lazy from cli.commands.operating.account import new_key
 lazy from cli.init.venue import Venue, is_name
@@ -154,7 +155,7 @@ def _write(venue: Venue, files: Mapping[str, str]) -> None:
     """Writes the certificates, and then `files`. After an error or Ctrl-C, it removes all that it has made."""
     folder = venue.folder
     # A node that finds old data would ignore the new keys.
-    if found := [name for name in (*files, "certs", "data") if os.path.lexists(folder / name)]:
+    if found := [name for name in (*files, "certs", "data", CLUSTER_NOTE_NAME) if os.path.lexists(folder / name)]:
         raise RaftbookError(f"{folder} already has {', '.join(found)}, so nothing was written; name another folder")
     with ExitStack() as undo:
         for path in (*reversed(folder.parents), folder):

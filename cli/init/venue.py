@@ -70,6 +70,7 @@ UNIT: Final = """\
 Description=raftbook: {role} of {name}
 After=network-online.target
 Wants=network-online.target
+RequiresMountsFor={data}
 StartLimitIntervalSec=0
 
 [Service]
@@ -191,6 +192,7 @@ class Venue(NamedTuple):
         program, *options = module_command("raftbook")
         python = " ".join([json.dumps(program, ensure_ascii=False), *options])
         shared = {"name": self.name, "user": os.getuid(), "folder": self.folder, "python": python}
+        shared["data"] = json.dumps(str(self.folder / "data"), ensure_ascii=False)
         path_hash = zlib.crc32(bytes(self.folder)) >> 8  # Two venues may have folders of the same name.
         return {
             f"raftbook-{self.name}-{path_hash:06x}-{role}.service": UNIT.format(
@@ -209,6 +211,12 @@ class Venue(NamedTuple):
             yield "Install raftbook and its unit on each host, as root in a clone of its repository", INSTALL
             yield "From here, give each host its own files. Its node starts now and at each boot", self._deliveries()
         yield "Check the venue", [f"raftbook cluster status {admin}"]
+        if not self.runs_here:
+            copy = "ssh root@{} 'cat > /etc/raftbook/raftbook.toml && systemctl restart raftbook@{}' < raftbook.toml"
+            yield (
+                'Add the cluster id that it shows to [cluster] in raftbook.toml, as id = "…". Then update each host',
+                [copy.format(node.api.host, node.id) for node in self.nodes],
+            )
         if self.origin is not None:
             port = urlsplit(self.origin).port or 443
             caddy = ["apt-get install caddy", "tee -a /etc/caddy/Caddyfile < Caddyfile", "systemctl restart caddy"]

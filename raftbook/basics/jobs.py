@@ -35,6 +35,7 @@ class Job(Enum):
     HISTORY_REPLAY = "fill a gap of its history from its own log", 0, 600.0
     HISTORY_ADOPTION = "fill a gap of its history from the adopted file", 0, inf
     HISTORY_CHECKPOINT = "write new entries into the main file of its history", 0, inf
+    CLUSTER_NOTE = "note the id of its cluster beside its configuration", 0, inf
     ACCEPTING = "accept connections", 1, 60.0
     FIX_LISTENING = "listen for FIX clients", 0, inf
     CANCEL_ON_DISCONNECT = "cancel the orders of a client that has disconnected", 0, 600.0

@@ -125,6 +125,10 @@ class Signer:
         self.logged_key = urlsafe_b64encode(self.verifier.public_key).decode().rstrip("=")
         """The public key as the log has it, in the field `signing_key` of a node."""
 
+    @property
+    def private_key(self) -> bytes:
+        return self._key.private_bytes_raw()
+
     def sign(self, text: str) -> Note:
         assert text.endswith("\n"), "the text of a note ends with a newline"
         assert _CONTROL_CHARACTER.search(text) is None, "the text of a note has no control characters"

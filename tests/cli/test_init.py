@@ -74,6 +74,7 @@ def test_each_host_gets_only_its_own_key(tmp_path):
 def test_a_multi_host_setup_matches_the_manual_and_the_systemd_unit(tmp_path):
     printed, manual = "\n".join(commands_of(init(tmp_path, THREE))), Manual()
     assert manual.block("install") + manual.block("start").replace("\\\n    ", "") in printed
+    assert printed.splitlines()[-3] in (PROJECT_ROOT / "docs/three-machines.md").read_text()
     unit = (PROJECT_ROOT / "deploy/raftbook@.service").read_text().replace("%S", "/var/lib")
     assert f"--data-dir {config_in(tmp_path).cluster.data_dir}\n" in unit
 
@@ -206,3 +207,9 @@ def test_a_disk_that_is_full_at_the_last_file_leaves_the_folder_as_it_was(tmp_pa
     monkeypatch.setattr(durable_files, "sync_bytes", sync)
     assert "No space left" in init(tmp_path, THREE).stderr
     assert [file.name for file in tmp_path.iterdir()] == ["people.csv"]
+
+
+def test_the_units_of_a_venue_wait_for_the_mount_of_its_data(tmp_path):
+    init(tmp_path / "my venue")
+    (unit,) = (tmp_path / "my venue").glob("*.service")
+    assert f'RequiresMountsFor="{tmp_path}/my venue/data"\n' in unit.read_text()

@@ -45,7 +45,7 @@ Order = Annotated[
     Any,
     options.fields_of_command(
         NewOrder,
-        account=f"{ORDER_NAME['account']} With --file: the account of all payments, such as the payer.",
+        account=f"{ORDER_NAME['account']} For a table of payments: the account of all rows, such as the payer.",
         client_order_id="Your id for the order or linked group. If a submission fails, repeat it with the same id.",
         order_type="The order type (default: limit). limit and stop_limit need --price; stop and stop_limit need "
         "--stop-price or --trailing-percent.",

@@ -29,6 +29,8 @@ class Host:
     """Ends the process at once."""
     on_long_work: Callable[[], None] = lambda: None
     """Tells a watchdog that the node is alive, in the middle of a long entry."""
+    check_files: Callable[[], None] = lambda: None
+    """Raises StorageError if the next start would lack a file. The log's thread calls it every second."""
     clock: Callable[[], float] = time.monotonic
     """Monotonic seconds. The event loop's clock is not used, because uvloop's has only millisecond resolution."""
     wall_clock_ns: Callable[[], int] = time.time_ns

@@ -58,7 +58,7 @@ class NodeLoop:
         self._refuses_orders = False
         self.timers = Timers(host.clock, self.step, settings.raft.election_timeout_min_s)
         self.pulse = Pulse(self._on_beat, host.collect_garbage, self.timers.later)
-        self.disk_watch = watch = DiskWatch(folder.disk, settings.storage_margin_bytes)
+        self.disk_watch = watch = DiskWatch(folder.disk, settings.storage_margin_bytes, host.check_files)
         watch.lend_if_full()
         self.writer = LogWriter(
             folder.wal,
@@ -216,4 +216,5 @@ class NodeLoop:
             self._member.halts(error)
         except StorageError as storage_error:
             _log.error("the evidence could not be saved", error=str(storage_error))
-        self._halt(error)
+        finally:
+            self._halt(error)

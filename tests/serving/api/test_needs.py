@@ -175,11 +175,14 @@ async def test_an_unfinished_upgrade_is_listed_as_a_problem():
         assert await needs(http) == [("upgrade_unfinished", None)]
 
 
-async def test_a_client_with_a_key_gets_the_needs_of_all_nodes():
+async def test_a_client_with_a_key_gets_the_alert_of_each_founder_that_lacks_the_cluster_id():
     venue = await venue_of(replace(config_with_keys(), nodes=make_config(*THREE).nodes))
     for node_id in ("n2", "n3"):
         NodeApp(venue.service.cluster_nodes[node_id])
     async with venue.client(ALICE) as http:
+        assert await needs(http) == [("cluster_id_unset", node_id) for node_id in ("n1", "n2", "n3")]
+        for node in venue.service.cluster_nodes.values():
+            node.config = replace(node.config, cluster=replace(node.config.cluster, id=node.cluster_id))
         assert await needs(http) == []
 
 

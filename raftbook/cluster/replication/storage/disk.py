@@ -35,6 +35,7 @@ from raftbook.basics.systems import (
     NOT_SUPPORTED,
     allocated_bytes,
     ignored,
+    lacks_inodes,
     lock,
     read_at,
     rename_over,
@@ -74,6 +75,8 @@ _ADVICE: Final = {
 def refusal(action: str, place: object, error: OSError) -> StorageError:
     """Turns an OSError into a StorageError with advice for the operator: "cannot `action` `place`: ..."."""
     advice = _ADVICE.get(error.errno or 0, "check that disk and folder, then start the node again")
+    if error.errno == errno.ENOSPC and lacks_inodes(Path(str(place)).parent):
+        advice = "that disk has no free inodes (see `df -i`), so delete many small files there, but none of the node"
     kind = StorageFullError if error.errno in NO_ROOM else StorageError
     return kind(f"cannot {action} {place}: {error.strerror}; {advice}")
 
@@ -179,6 +182,8 @@ class FileDisk:
         self._durable = durability == "fsync"
         self._descriptors: dict[str, int] = {}
         self._lock_descriptor: int | None = None
+        self._kept: set[str] = set()
+        """The files that `lock` has found or `rename` has placed, unless they were removed through this object."""
         with self._explained("create the folder", None):
             self._make_folder()
         with self._explained("read", _RESERVE_NAME):
@@ -281,13 +286,30 @@ class FileDisk:
     def rename(self, old: str, new: str) -> None:
         self._forget(old)  # Close the file first: not every system renames or removes an open file.
         self._forget(new)
+        self._kept.discard(old)
         with self._explained("rename", old):
             rename_over(self._at(old), self._at(new))
+        self._kept.add(new)
 
     def remove(self, name: str) -> None:
         self._forget(name)
+        self._kept.discard(name)
         with self._explained("remove", name):
             self._at(name).unlink()
+
+    def check_files(self, choose: Callable[[list[str]], list[str]]) -> None:
+        """Raises StorageError if something else has removed a chosen file, or has replaced the whole folder.
+
+        `choose` gets the sorted names of the files that should be there. Writes to an open file go on without an error
+        after its removal, but the next start would lack them. This needs no free descriptor.
+        """
+        with self._explained("check", None), ignored((errno.ENOENT,)):
+            for name in choose(sorted(self._kept)):
+                if not self._at(name).exists() and name in self._kept:  # Another thread may just have removed it.
+                    raise StorageError(f"{self._at(name)} was deleted or moved while the node ran")
+            locked = self._lock_descriptor
+            if locked is not None and not os.path.samestat(os.fstat(locked), self._at(_LOCK_NAME).stat()):
+                raise StorageError(f"{self._folder} was replaced while the node ran")
 
     def sync_directory(self) -> None:
         with self._explained("sync the folder", None):
@@ -356,6 +378,7 @@ class FileDisk:
             # The process id has a fixed length, so that later starts can overwrite it even on a full disk.
             write_at(descriptor, b"%-10d\n" % os.getpid(), 0)
             self._lock_descriptor = descriptor
+        self._kept.update(self.names())
 
     def close(self) -> None:
         for name in list(self._descriptors):

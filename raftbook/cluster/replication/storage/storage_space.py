@@ -15,6 +15,7 @@ A node that starts on a full disk lends most of its reserve file for a while. Th
 file, and to shrink it.
 """
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftbook.cluster.replication.storage.disk import RESERVE_STEP_BYTES, Disk
@@ -72,7 +73,9 @@ class DiskWatch:
     Only the thread that currently writes the log may use it, but any thread may set `is_due`.
     """
 
-    def __init__(self, disk: Disk, margin_bytes: int) -> None:
+    def __init__(self, disk: Disk, margin_bytes: int, check_files: Callable[[], None] = lambda: None) -> None:
+        """`check_files` runs before each measurement, and may raise StorageError."""
+        self._check_files = check_files
         self.is_due = True
         """Set it to force a measurement after the next write."""
         self.is_lending = False
@@ -99,6 +102,7 @@ class DiskWatch:
 
     def measure(self, log_bytes: int) -> StorageFigures:
         """Runs `keep_reserve` unless the reserve is lent, and remembers the log's size at this measurement."""
+        self._check_files()
         self.is_due = False
         figures = StorageFigures(self._disk.free_bytes(), self._disk.reserve_bytes()) if self.is_lending else None
         if figures is None or not self._is_out(figures):

@@ -28,6 +28,7 @@ ClusterReason = Literal[
     "history_filling",
     "payments_refused",
     "wrong_clock",
+    "cluster_id_unset",
     "different_settings",
     "different_releases",
     "upgrade_unfinished",

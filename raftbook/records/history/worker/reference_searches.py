@@ -62,7 +62,7 @@ class ReferenceSearches:
         self._adopted: tuple[int, int] | None = None
         """The size and time of the operator's file that was last looked at."""
         self._has_files_aside = any(self._folder.glob(f"{_ASIDE}*"))
-        self._is_unsettled = False
+        self._is_unsettled: bool | None = None
         self._failed_at = self._idle_at = -_PAUSE_S
 
     def attach(self, store: Store) -> None:

@@ -131,6 +131,9 @@ class NeedHandlers(Handlers):
             node_service.config.history.prefer_trading,
         )
         keeps_only_copy = len(node_service.cluster.nodes.members) == 1 and not prefers_trading
+        config = node_service.config
+        is_pinned = config.cluster.id or config.cluster.require_data_dir or config.node(status.node_id).joins
+        may_found = config.security.require_keys and len(config.nodes) > 1 and not is_pinned
         return Condition(
             node_id=status.node_id,
             is_ready=status.ready,
@@ -151,6 +154,7 @@ class NeedHandlers(Handlers):
             prefers_trading=prefers_trading,
             disk_advice=node_service.disk_advice or None,
             payment_refusal=payment_refusal,
+            unset_cluster_id=node_service.cluster_id if may_found else None,
         )
 
     async def _history_filling(self, wait_s: float) -> tuple[str | None, bool]:

@@ -5,10 +5,11 @@ import os
 import stat
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 
 import pytest
 
-from raftbook.cluster.replication.storage.disk import FileDisk
+from raftbook.cluster.replication.storage.disk import FileDisk, refusal
 from raftbook.cluster.replication.storage.write_ahead_log import Identity, WriteAheadLog
 from raftbook.errors import DataFolderError, StorageError, StorageFullError
 from tests.support.small_file_system import fill as fill_up
@@ -296,3 +297,9 @@ def test_a_log_on_a_full_disk_writes_from_the_reserve_and_can_be_reopened(small_
     assert [index for index, _, _ in recovered.entries] == list(range(1, 22))
     assert (recovered.term, recovered.voted_for) == (7, "n3")
     again.close()
+
+
+@pytest.mark.parametrize(("inodes", "advice"), [((1_000, 0), "no free inodes"), ((0, 0), "free some space")])
+def test_the_advice_for_a_full_disk_names_the_inodes_if_they_are_what_it_lacks(tmp_path, monkeypatch, inodes, advice):
+    monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_files=inodes[0], f_favail=inodes[1]))
+    assert advice in str(refusal("create", tmp_path / "log", OSError(errno.ENOSPC, "No space left on device")))
