@@ -41,7 +41,7 @@ async def test_a_venue_without_its_volume_founds_nothing_until_a_backup_is_resto
     await cluster.terminate()
     assert raftbook("backup", "saved", *config, folder=cluster.folder).returncode == 0
     cluster.wipe("n1")
-    cluster.data_folder("n1").mkdir(parents=True)
+    (cluster.data_folder("n1") / "lost+found").mkdir(parents=True)
 
     refused = raftbook("node", "start", *config, folder=cluster.folder, variables=NOTED)
     assert (refused.returncode, "on a volume" in refused.stderr, str(note) in refused.stderr) == (1, True, True)

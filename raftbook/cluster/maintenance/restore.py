@@ -19,7 +19,7 @@ from raftbook.cluster.maintenance.inquiries import ask_nodes, may_have_log
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.backup import Manifest, verify_backup
-from raftbook.cluster.offline.node_folder import RESTORING_NAME, refuse_backup
+from raftbook.cluster.offline.node_folder import RESTORING_NAME, has_files, refuse_backup
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.cluster.replication.journal import REGULAR_COMMAND
 from raftbook.cluster.replication.membership import Voters
@@ -146,10 +146,10 @@ def _check_folder(backup: Backup, folder: Path) -> None:
         raise DataFolderError(f"{folder} is within the backup; give another --data-dir")
     try:
         refuse_backup(folder)
-        has_files = folder.exists() and (not folder.is_dir() or any(folder.iterdir()))
+        is_used = has_files(folder)
     except OSError as error:
         raise StorageError(f"cannot read {folder}: {error.strerror}; check your permissions") from error
-    if has_files:
+    if is_used:
         raise DataFolderError(
             f"{folder} has files, which may be newer than the backup, so nothing was changed; move them away, or give "
             "another --data-dir"
