@@ -185,9 +185,8 @@ class HistoryClient:
         self.used_ratio = 0.0
         """The fraction of its allowed size that the history uses."""
         self.footprint: Footprint | None = None
-        self.has_gaps = True
-        """Whether the history lacks a part that no limit has removed. True until it has told."""
-        self.has_unsettled_references = False
+        self._has_gaps = True
+        self._is_unsettled: bool | None = None
 
     def start(self, on_missing: Callable[[Missing], None]) -> None:
         """Start the history process. `on_missing` is called for each gap; it must fetch the items and call `supply`."""
@@ -207,6 +206,15 @@ class HistoryClient:
         _, late = await asyncio.wait((self._running,), timeout=_STOP_S)
         if late and self._process is not None:
             self._process.kill()
+
+    @property
+    def has_gaps(self) -> bool:
+        """Whether the history may lack a part that no limit has removed. True until the running process has told."""
+        return self._has_gaps or self._is_unsettled is None
+
+    @property
+    def has_unsettled_references(self) -> bool:
+        return bool(self._is_unsettled)
 
     @property
     def fault(self) -> str | None:
@@ -435,7 +443,7 @@ class HistoryClient:
 
     async def _talk(self, reader: asyncio.StreamReader, writer: Writer) -> None:
         """Send a new process all unconfirmed events and open queries. Then handle its messages until it exits."""
-        self._writer, self.has_unsettled_references = writer, False
+        self._writer = writer
         try:
             for _, told in self._waiting:
                 writer.write(told)
@@ -452,7 +460,8 @@ class HistoryClient:
         finally:
             if self._time_timer is not None:
                 self._time_timer.cancel()
-            self._writer = self._found = self.footprint = None
+            self._writer = self._found = self.footprint = self._is_unsettled = None
+            self._has_gaps = True
             self._has_asked_to_sync = False
             self.write_ahead_index = 0
 
@@ -479,11 +488,11 @@ class HistoryClient:
         elif isinstance(message, FileEnd):
             self._compare(message)
         elif isinstance(message, SpaceUsed):
-            self.used_ratio, self.footprint, self.has_gaps = message.ratio, message.footprint, message.has_gaps
+            self.used_ratio, self.footprint, self._has_gaps = message.ratio, message.footprint, message.has_gaps
         elif isinstance(message, Unsettled):
-            self.has_unsettled_references = message.is_unsettled
+            self._is_unsettled = message.is_unsettled
         elif isinstance(message, Missing):
-            self.has_gaps |= message.is_urgent
+            self._has_gaps |= message.is_urgent
             self._on_missing(message)
         else:
             self._hear_of_health(message)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import errno
 import os
 import shutil
 import signal
@@ -548,3 +549,21 @@ async def test_a_snapshot_failure_appears_among_the_failing_jobs_until_a_snapsho
             await until(service.jobs.failing)
             assert "ran out of memory" in service.jobs.failing()[0]
         await until(lambda: not service.jobs.failing())
+
+
+async def test_the_history_counts_as_incomplete_until_it_is_back_from_a_lack_of_descriptors(tmp_path, monkeypatch):
+    def no_descriptor(*_):
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr("raftbook.cluster.node.history_client._RESTART_S", 0.01)
+    keeper = HistoryClient(Settings(str(tmp_path), False, 1 << 20, 0, 0), StateMachine, lambda: None, Jobs())
+    keeper.start(lambda _missing: None)
+    await until(lambda: not keeper.has_gaps)
+    with monkeypatch.context() as patch:
+        patch.setattr("raftbook.cluster.node.history_client.socket_pair", no_descriptor)
+        patch.setattr("raftbook.security.logs.traceback", SimpleNamespace(format_exception=no_descriptor))
+        keeper._process.kill()
+        await until(lambda: "Too many open files" in (keeper.fault or ""))
+        assert keeper.has_gaps
+    await until(lambda: not keeper.has_gaps and keeper.fault is None)
+    await keeper.stop()
