@@ -2,7 +2,7 @@
 
     syncobj              disables the replaced parts of PySyncObj; the only file that imports it
     raft_core            wraps the remaining core in plain names
-    guard                pure decisions: checks a leader's append before the core sees it
+    guard                pure decisions: what a follower knows of a leader, and the check of its appends
     elections            pre-vote, vote counting, the right to vote, and leadership transfer
     replicator           tracks each follower's progress, and sends it entries
     snapshot_transfer    sends a snapshot to a follower that is too far behind for the log
@@ -10,7 +10,7 @@
     electorate           the current voters and observers, and which of them are connected
     membership           membership changes: the lists of voters in the log, and the next safe change
     commit_notices       decides when a leader tells the other voters that entries are committed
-    sync_watch           detects a disk that hangs
+    sync_watch           times the syncs, to notice a disk that is slow or hangs
     applier              applies committed entries to the state
     voter_side           a member as a voter and a candidate
     follower_side        a member as a follower

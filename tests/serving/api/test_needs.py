@@ -14,6 +14,7 @@ from raftbook.security.tls import NodeTls
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.process.running import reload_tls
 from raftbook.serving.server.server import BoundedServer
+from raftbook.vocabulary.commands import Tick
 from raftbook.vocabulary.types import DAY_NS
 from tests.serving.api.conftest import open_market
 from tests.support.certificates import files_of, make_certificates
@@ -152,6 +153,18 @@ async def test_without_a_limit_the_history_is_nearly_full_when_its_disk_is():
         node.fill_disk(free_bytes=(384 << 20) + 10_000)  # The empty tables take more than four times as much.
         assert ("history_filling", "n1") in await needs(http)
         assert "When it fills the disk, the node takes no new orders" in (await http.get("/v1/needs")).text
+
+
+async def test_a_disk_that_hangs_is_named_until_it_writes_again(service, http):
+    node = service.cluster_nodes["n2"]
+    node.stall()
+    await service.submissions.submit([Tick()], wait_s=1.0)
+    node.wait(0.3)
+    assert await needs(http) == []
+    node.wait(1.3)
+    assert ("slow_disk", "n2") in await needs(http)
+    node.resume()
+    assert ("slow_disk", "n2") not in await needs(http)
 
 
 @pytest.mark.parametrize("limit", ["max_connections", "max_connections_per_address"])

@@ -61,6 +61,7 @@ class MemoryService:
     earlier_cluster_ids = handovers = ()
     kept_out: Mapping[str, str] = MappingProxyType({})
     different_settings: Mapping[str, Mapping[str, str]] = MappingProxyType({})
+    sync_s = 0.0
     next_vote = order_refusal = disk_advice = ""
     stale_since = tls = None
     draining = storage_full = awaits_handover = takes_stamps = False

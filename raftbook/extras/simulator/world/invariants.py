@@ -6,7 +6,6 @@ Together they ensure that an order reported as accepted is final, wherever and h
   committed. A restarted node finds the entries, term and vote that it knew to be on its disk.
   No crash and no failed write leaves a log that counts as damaged.
   No node acknowledges an entry before its disk has synced it, or an entry that its leader does not have.
-  A node that has lost its disk does not vote until it has its committed entries again.
 - **No missed wake-up**: a node that could commit, apply or write something has a step scheduled.
   Each step flushes the transport. A leader flushes it before its event loop waits for the disk.
 - **One log**: all nodes and processes apply the same entry at each index, in order.
@@ -17,7 +16,7 @@ Together they ensure that an order reported as accepted is final, wherever and h
   minus its withdrawals. Only a recorded debt makes a free balance negative. Held funds cover the open orders.
 - **A minority of wrong clocks** never moves log time ahead.
 
-raft_rules.py checks each vote, append, truncation and commit. These rules of Raft are checked here:
+raft_rules.py checks each vote, append, truncation, commit and recovery. These rules of Raft are checked here:
 
 - **One leader**: a term has at most one leader. A leader steps down if it hears from no majority within its timeout.
 - **Monotonicity**: a process's term and commit index never fall. A member that reaches no majority keeps its term.
@@ -42,12 +41,11 @@ from raftbook.cluster.replication.network.messages import (
     CommitNotice,
     Message,
     TimeoutNow,
-    VoteReply,
 )
 from raftbook.engine.snapshots.money_invariants import check_money
 from raftbook.errors import DamagedLogError, LogConflictError, RaftbookError
 from raftbook.extras.simulator.world.machine import MAX_CLOCK_ERROR_NS, Machine
-from raftbook.extras.simulator.world.raft_rules import RaftRules
+from raftbook.extras.simulator.world.raft_rules import RaftRules, check_reopened
 from raftbook.extras.simulator.world.replay import Decided, InvariantError, replay, require
 from raftbook.extras.simulator.world.surroundings import Surroundings
 from raftbook.records.history.selection import items_of_entry
@@ -89,8 +87,6 @@ class Invariants:
         after_raise = (*founders, *founding, *cluster.settings.founding_limits)
         self._configurations = [*((raised, *after_raise) for raised in raises), (*founding, *founders)]
         """The valid sequences of setup commands at the log's start, one per release that the first leader may run."""
-        self._lost_up_to: Counter[str] = Counter()
-        """Maps a node that lost its disk to the index of the last committed entry that was on that disk."""
         self._highest_term = 0
         self._transfers: set[tuple[str, int]] = set()
         """The leadership transfers seen, as (node asked to take over, the term that it was asked to start)."""
@@ -163,24 +159,14 @@ class Invariants:
         require(not is_false_alarm, f"{node.node_id} finds its log damaged, though no bit has flipped: {error}")
 
     def disk_replaced(self, node: Machine) -> None:
-        if node.disk in node.journals:
-            self._lost_up_to[node.node_id] = min(
-                node.journal.durable_index, self._committed_index, node.journal.commit_index
-            )
+        """Only the checks of accidents need to know this."""
 
     def files_opened(self, node: Machine, before: Journal, now: Journal, all_was_durable: bool) -> None:
         """Checks the files after a restart. `all_was_durable` means that no write was pending."""
-        name, index = node.node_id, before.durable_index
-        require(now.last_index >= index, f"{name} forgot what was on its disk: entries {now.last_index + 1} to {index}")
-        same = now.term_at(index) in (None, before.term_at(index)) or index <= now.base_index
-        require(same, f"{name} finds another entry {index} on its disk than it wrote")
-        if all_was_durable:
-            found, written = (now.term, now.voted_for), (before.term, before.voted_for)
-            require(found == written, f"{name} finds term and vote {found} on its disk, where it wrote {written}")
-        # A pending write may have reached the disk, with a later term or a new vote.
-        term, vote = self._seen[name].durable_ballot if name in self._seen else (0, None)
-        kept = now.term > term or (now.term == term and vote in (None, now.voted_for))
-        require(kept, f"{name} forgot term {term} and its vote for {vote}: it finds {now.term} and {now.voted_for}")
+        name = node.node_id
+        check_reopened(name, before, now, self._seen[name].durable_ballot if name in self._seen else (0, None))
+        found, written = (now.term, now.voted_for), (before.term, before.voted_for)
+        require(found == written or not all_was_durable, f"{name} finds term and vote {found}, but wrote {written}")
 
     def node_moved(self, node: Machine) -> None:
         raft, name, journal, seen = node.raft, node.node_id, node.journal, self._seen[node.node_id]
@@ -228,9 +214,6 @@ class Invariants:
             self._transfers.add((peer, message.term + 1))
         elif type(message) is AppendReply and message.success:
             self._check_acknowledgement(node, self._cluster.nodes[peer], message)
-        elif type(message) is VoteReply and message.granted and self.is_unscripted:
-            lost = self._lost_up_to[node.node_id]
-            require(node.journal.last_index >= lost, f"{node.node_id} votes, though it has lost entry {lost}")
         elif isinstance(message, CommitNotice | AppendEntries) and node.raft.leads:
             self._committed(node, message.commit_index)
             if isinstance(message, AppendEntries) and message.entries and peer not in node.raft.voters:

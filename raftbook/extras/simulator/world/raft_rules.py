@@ -253,7 +253,9 @@ class RaftRules:
 
 def check_reopened(name: str, before: Journal, now: Journal, durable_ballot: tuple[int, str | None]) -> None:
     """Checks that a restart finds the entries, the term and the vote that the last process knew to be on its disk."""
-    index = before.durable_index
+    # A stored snapshot replaces a log that contradicts it, however long that is.
+    is_replaced = before.term_at(now.base_index) not in (None, now.term_at(now.base_index))
+    index = now.base_index if is_replaced else before.durable_index
     require(now.last_index >= index, f"{name} forgot what was on its disk: entries {now.last_index + 1} to {index}")
     same = now.term_at(index) in (None, before.term_at(index)) or index <= now.base_index
     require(same, f"{name} finds another entry {index} on its disk than it wrote")

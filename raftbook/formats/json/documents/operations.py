@@ -20,6 +20,7 @@ ClusterReason = Literal[
     "vote_pending",
     "disk_full",
     "disk_filling",
+    "slow_disk",
     "orders_refused",
     "connections_filling",
     "certificate_expires",

@@ -154,6 +154,7 @@ class NeedHandlers(Handlers):
             prefers_trading=prefers_trading,
             disk_advice=node_service.disk_advice or None,
             payment_refusal=payment_refusal,
+            sync_s=node_service.cluster.sync_s,
             unset_cluster_id=node_service.cluster_id if may_found else None,
         )
 
