@@ -297,5 +297,6 @@ def named(**fields: object) -> dict[str, object]:
 def freshness(read: Mapping[str, Any]) -> dict[str, str]:
     """Returns the parameters for the options of a read. Raises TypeError for an unknown option."""
     if unknown := sorted(read.keys() - {"consistency", "at_least"}):
-        raise TypeError(f"{unknown[0]}: unknown argument; a read also takes consistency and at_least")
+        advice = "use balances(before=…)" if "as_of" in unknown else "a read also takes consistency and at_least"
+        raise TypeError(f"{unknown[0]}: unknown argument; {advice}")
     return given(consistency=read.get("consistency"), at_least=number_text(read.get("at_least")))

@@ -120,6 +120,8 @@ def test_cancel_and_replace_refuse_a_report_without_exactly_one_accepted_order(a
         (lambda one: one.create_account, AttributeError, "begins with its first deposit or order"),
         (lambda _: raftbook.Client, AttributeError, r"use raftbook.connect\(url\)"),
         (lambda _: raftbook.AsyncClient, AttributeError, r"RaftbookClient\(url\) with asyncio"),
+        (lambda one: one.transfer_many, AttributeError, "did you mean transfer_list or submit_many"),
+        (lambda one: one.balances(as_of=1), TypeError, r"use balances\(before=…\)"),
         (lambda one: one.get_balance, AttributeError, "did you mean balances"),
         (lambda one: one.book("ACME").asks, AttributeError, r'use book\["asks"\]'),
         (lambda _: RaftbookClient().__enter__(), TypeError, "async with"),

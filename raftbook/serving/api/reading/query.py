@@ -33,6 +33,9 @@ READ_WAIT_S: Final = 5.0
 
 _NUMBER: Final = re.compile(r"[0-9]{1,19}(\.[0-9]{1,20})?(?:e[+-]?[0-9]{1,3})?", re.ASCII | re.IGNORECASE)
 TRUE: Final = ("", "true", "1")
+TIME_FORMS: Final = (
+    "Nanoseconds since the epoch, an ISO 8601 time with its offset, or a date, which means its start in UTC."
+)
 _TIMES: Final = [
     {"type": "integer", "minimum": LEAST_TIME, "maximum": MAX_INTEGER},
     {"type": "integer", "minimum": 0, "maximum": 1},
@@ -103,9 +106,8 @@ def integer_parameter(
 
 def time_parameter(name: str, description: str, default: int | None) -> Parameter:
     """Declares a time. Without a default, it is required."""
-    forms = "Nanoseconds since the epoch, an ISO 8601 time with its offset, or a date, which means its start in UTC."
     schema = {"anyOf": _TIMES} if default is None else {"anyOf": _TIMES, "default": default}
-    return Parameter(name, schema, f"{description} {forms}", required=default is None)
+    return Parameter(name, schema, f"{description} {TIME_FORMS}", required=default is None)
 
 
 def seconds_parameter(name: str, description: str, default: float) -> Parameter:
