@@ -967,7 +967,7 @@ LENGTHS = {
     NewOrder: range(14, 24),
     ReplaceOrder: (9, 10),
     NewList: (6, 7),
-    AddInstrument: (13, 19, 20, 23, 24, 25),
+    AddInstrument: (13, 19, 20, 23, 24, 25, 27),
     AddNode: (6, 7),
     SetLimits: (9, 10),
     AddQuestion: (10, 12),

@@ -77,9 +77,12 @@ def test_the_stamps_of_a_connection_are_checked_again_only_when_caller_sender_or
     requests = [CommandRequest(None, 0.0, b"", Stamp(name, 1, 0, until)) for _, name, until in given]
     for request, (caller, _, _) in zip(requests, given, strict=True):
         request.caller = caller
-    stamps = CommandBatcher(node, node.stamping, ANYONE, print)._stamps(requests)
+    stamps = CommandBatcher(node, node.stamping, ANYONE, print)._prefixes(requests)
     assert len(admitted) == 4
-    assert stamps == [encode_stamp(admit(caller, name, until, 0), 1, 0, until) for caller, name, until in given]
+    mark_of = node.stamping.mark_of
+    assert stamps == [
+        mark_of(one) + encode_stamp(admit(one, name, until, 0), 1, 0, until) for one, name, until in given
+    ]
 
 
 def test_a_batch_may_end_at_the_highest_stamp_number_but_not_exceed_it(node):
