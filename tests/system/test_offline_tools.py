@@ -125,7 +125,7 @@ async def test_node_rebuild_restores_a_damaged_node_from_its_peers(make_cluster)
             assert any("received a snapshot of entry" in line for line in told), told
             assert told[-1].endswith(f"caught up at index {rebuilt['applied_index']}; the node has its vote again")
             with StoredNode.open(cluster.data_folder(damaged)) as node:
-                assert node.is_trusted
+                assert node.is_voter
                 assert node.problems == []
                 assert node.end_index >= rebuilt["applied_index"] > 0
 

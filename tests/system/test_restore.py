@@ -125,7 +125,7 @@ async def test_a_lost_cluster_is_restored_from_one_backup_and_rejects_an_old_nod
     cluster.wipe("n3")
     assert (await done(cluster, *restore, node_id="n3"))["is_learner"] is True
     with StoredNode.open(cluster.data_folder("n3")) as stored:
-        assert not stored.is_trusted
+        assert not stored.is_voter
     cluster.start("n3")
     await cluster.wait_for_role("n3", "follower")
     await cluster.wait_for_connections()  # Until it dials again, a node remembers that it has refused n3.

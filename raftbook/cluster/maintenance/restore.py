@@ -207,7 +207,7 @@ def _write(backup: Backup, folder: Path, node_id: str, restored: Restored, *, en
         if entry is not None:
             storage.journal.add(REGULAR_COMMAND + entry, storage.journal.last_index + 1, storage.journal.last_term)
         assert storage.journal.last_index == backup.state.index
-        storage.wal.record_trust(not restored.is_learner)
+        storage.wal.record_voter(not restored.is_learner)
         storage.begin_anew(restored.cluster_id, restored.voters)
         KeptNodes(backup.state.index, backup.state.exchange.nodes).write(disk)
         disk.remove(RESTORING_NAME)

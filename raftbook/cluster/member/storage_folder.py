@@ -61,7 +61,7 @@ class StorageFolder:
         identity = Identity(cluster, node_id)
         self.wal, recovered = WriteAheadLog.open(disk, identity, segment_size_bytes=segment_size_bytes)
         self.snapshots = SnapshotStore(disk, identity)
-        self.is_trusted = recovered.is_trusted
+        self.is_trusted = recovered.voter
         self.binding = decode_binding(recovered.binding)
         """The cluster to which this folder belongs, once its id is known."""
         info = self.snapshots.latest(recovered.base_index, will_load=True)

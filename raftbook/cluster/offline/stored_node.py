@@ -63,7 +63,7 @@ class StoredNode:
         self.identity: Identity | None = inspected.identity
         self.term = log.term
         self.voted_for = log.voted_for
-        self.is_trusted = log.is_trusted
+        self.is_voter = log.voter
         self.binding = decode_binding(log.binding)
         self.base_index = log.base_index
         self._commit_index = log.commit_index

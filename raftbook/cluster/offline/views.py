@@ -109,7 +109,7 @@ def node_to_json(node: StoredNode) -> Json:
         "node": node_id,
         "term": node.term,
         "voted_for": node.voted_for,
-        "voter": node.is_trusted,
+        "voter": node.is_voter,
         "base_index": node.base_index,
         "first_index": node.first_index,
         "last_index": node.last_index,

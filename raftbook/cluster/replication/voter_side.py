@@ -93,13 +93,13 @@ class VoterSide:
             self._wal.record_commit()
             if recovered_from is not None and self._journal.voted_for is None:
                 self._core.vote_for(recovered_from)
-            self._wal.record_trust(is_trusted=True)
+            self._wal.record_voter(voter=True)
             self._plan_first_election()
 
     def distrust(self) -> None:
         """Puts the member into recovery, since its disk may lack votes and acknowledgements that it once gave."""
         self.has_founded = self._standing.is_trusted = False
-        self._wal.record_trust(is_trusted=False)
+        self._wal.record_voter(voter=False)
         self._pre_ballot.close()
 
     # The election timer, which starts a campaign when no leader is heard.

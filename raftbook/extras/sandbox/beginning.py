@@ -72,7 +72,7 @@ def write_beginning(plan: Plan, folder: Path) -> None:
             storage.snapshots.write(state.index, _TERM, snapshot)
             storage.snapshots.adopt(state.index, _TERM)
             storage.journal.reset(state.index, _TERM, voters)
-            storage.wal.record_trust(True)
+            storage.wal.record_voter(True)
             storage.begin_anew(cluster_id, voters)
 
 

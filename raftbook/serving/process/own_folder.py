@@ -120,7 +120,7 @@ def _write_folder(node: NodeService, old: StorageFolder, path: Path) -> None:
         new.journal.reset(state.index, term, state.voters)
         for index in range(state.index + 1, journal.last_index + 1):
             new.journal.add(journal.command_at(index), index, journal.term_at(index) or 0)
-        new.wal.record_trust(True)
+        new.wal.record_voter(True)
         if old.binding is not None:
             new.bind(old.binding)
         batch = new.wal.take_batch()

@@ -59,7 +59,7 @@ def test_recovery_refuses_a_running_node(node, tmp_path):
 
 
 def test_recovery_refuses_a_node_that_has_not_caught_up(node, tmp_path):
-    node.log.record_trust(False)
+    node.log.record_voter(False)
     node.flush()
     node.close()
     with pytest.raises(DataFolderError, match="n1 was still catching up"):

@@ -56,7 +56,7 @@ def test_restore_gives_every_node_the_same_log_and_the_same_new_cluster_id(backu
     for node_id in ("n1", "n2"):
         restored = restore_same_cluster(backup, THREE, node_id, tmp_path)
         with StoredNode.open(tmp_path / node_id) as stored:
-            assert (stored.identity.node_id, stored.is_trusted, stored.problems) == (node_id, True, [])
+            assert (stored.identity.node_id, stored.is_voter, stored.problems) == (node_id, True, [])
             assert stored.binding == Binding(restored.cluster_id, 23, is_recovered=True, earlier_ids=(OLD_ID,))
             assert node_to_json(stored)["cluster_id"] == restored.cluster_id
             assert entry_to_json(next(stored.entries(12)))["cluster_id"] == OLD_ID

@@ -65,7 +65,7 @@ def test_a_batch_that_begins_a_segment_is_written_by_the_writer_thread():
         leader = warmed_up(cluster)
         order(cluster, leader, bytes(10_000))
         assert not leader._folder.wal.next_batch_is_simple
-        leader._folder.wal.record_trust(is_trusted=True)
+        leader._folder.wal.record_voter(voter=True)
         assert leader.member.lone_writes.take_batch() is None
 
 
@@ -179,7 +179,7 @@ def test_a_node_with_a_full_disk_does_not_write_on_its_event_loop():
         follower = cluster.others(leader)[0]
         follower.disk.capacity_bytes = follower.disk.used_bytes() + 1000
         cluster.wait(lambda: follower.member.storage_full and not follower.is_blocked)
-        follower._folder.wal.record_trust(is_trusted=True)
+        follower._folder.wal.record_voter(voter=True)
         assert follower.member.lone_writes.take_batch() is None
 
 

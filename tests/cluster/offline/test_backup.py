@@ -149,7 +149,7 @@ def spoil_index(node):
         (lambda node: (node.folder / CONFLICT_NAME).touch(), LogConflictError, "has a different log"),
         (lambda node: flip(node.path("log", 0), 300), DamagedLogError, "is damaged.*n1/log-"),
         (lambda node: flip(node.path("snapshot"), -9), DamagedLogError, "is damaged.*n1/snapshot-"),
-        (lambda node: (node.log.record_trust(False), node.flush()), DataFolderError, "caught up.*back up another node"),
+        (lambda node: (node.log.record_voter(False), node.flush()), DataFolderError, "caught up.*back up another node"),
         (lambda node: write_history(node, 22, "00"), DataFolderError, "has entry 22, but the log ends with entry 21"),
         (lambda node: write_history(node, 16, "00"), DamagedLogError, "belongs to another log"),
     ],

@@ -113,7 +113,7 @@ class TestListingLogEntries:
         trading.log.append(40, 2, NO_OP)
         trading.flush()
         with StoredNode.open(trading.folder) as node:
-            assert (node.last_index, node.term, node.voted_for, node.is_trusted) == (40, 2, "n3", True)
+            assert (node.last_index, node.term, node.voted_for, node.is_voter) == (40, 2, "n3", True)
             assert list(node.entries(40)) == [LogEntry(40, 2, NO_OP)]
             assert node.replay().finish().chain_digest.hex() == trading.digests[39]
 

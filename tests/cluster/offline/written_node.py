@@ -52,7 +52,7 @@ class WrittenNode:
         self.state_digests = {0: self.state.state_digest()}
         self.term = 1
         self._sequence = 0
-        self.log.record_trust(True)
+        self.log.record_voter(True)
         self.log.record_vote(1, "n1")
         self.flush()
 

@@ -338,11 +338,11 @@ class TestGrantingVotes:
         assert (member.raft.has_founded, member.raft.is_old_copy) == (False, False)
         member.wait()
         assert member.raft.has_founded
-        assert WriteAheadLog.open(member.disk, member.identity)[1].is_trusted is True
+        assert WriteAheadLog.open(member.disk, member.identity)[1].voter is True
         member.raft.reminded(5)
         member.wait()
         assert (member.raft.is_old_copy, member.raft.is_trusted) == (True, False)
-        assert WriteAheadLog.open(member.disk, member.identity)[1].is_trusted is False
+        assert WriteAheadLog.open(member.disk, member.identity)[1].voter is False
 
 
 class TestFollower:

@@ -286,7 +286,7 @@ class ChaosCluster(SystemCluster):
         finally:
             disk.close()
         log = None if found is None else found.log
-        return log is not None and log.is_trusted and bool(log.base_index or log.entries)
+        return log is not None and log.voter and bool(log.base_index or log.entries)
 
     # ---------------------------------------------------------------- links
 

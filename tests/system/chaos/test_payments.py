@@ -51,7 +51,7 @@ def begin_with_a_tiny_table(cluster, draw):
             storage.snapshots.write(1, 1, state.to_snapshot())
             storage.snapshots.adopt(1, 1)
             storage.journal.reset(1, 1, voters)
-            storage.wal.record_trust(True)
+            storage.wal.record_voter(True)
             storage.begin_anew(cluster_id, voters)
         (folder / HISTORY_PATH).parent.mkdir()
         with closing(Store(folder / HISTORY_PATH, is_durable=False)) as store:

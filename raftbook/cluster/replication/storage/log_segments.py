@@ -38,14 +38,14 @@ class RecoveredLog:
     """The contents of a log at the time it was opened.
 
     `base_index`, `base_term`: the last entry that a snapshot covers, 0 and 0 in a new log. `entries` are (index,
-    term, command), consecutive from base_index + 1. A new log has term 0, no vote, and is not trusted.
+    term, command), consecutive from base_index + 1. `voter` says whether the disk is trusted. A new log is not.
 
     The node knew that the log is committed up to `commit_index`. `binding` is empty if it knew no id of its cluster.
     """
 
     term: int
     voted_for: str | None
-    is_trusted: bool
+    voter: bool
     base_index: int
     base_term: int
     entries: list[tuple[int, int, bytes]]

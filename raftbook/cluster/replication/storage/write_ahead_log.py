@@ -28,7 +28,7 @@ Two kinds of damage look like a torn tail, since no intact record contradicts th
 last segment, or several bits of the very last batch are damaged and no MARK follows it. A loss of power can lose that
 MARK, and `write_unmarked` omits it until `mark` is called.
 
-**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_trust`, `record_commit`, `bind`,
+**Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
 `reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `write_unmarked`, `mark`,
 `write_zeros`, `compact`, `finish`) blocks; one call at a time, on any thread. A StorageError on the worker side ends
 the process: after a failed sync nothing is known about the file.
@@ -200,9 +200,9 @@ class WriteAheadLog:
         """Queues the node's term and vote. The term must never fall, and a vote must not change within a term."""
         self._add(Record(RecordKind.VOTE, 0, term, encode_vote(voted_for)))
 
-    def record_trust(self, is_trusted: bool) -> None:
+    def record_voter(self, voter: bool) -> None:
         """Queues a record of whether this disk has all that the node ever promised, so that the node may vote."""
-        self._add(Record(RecordKind.TRUST, 0, 0, b"\x01" if is_trusted else b"\x00"))
+        self._add(Record(RecordKind.TRUST, 0, 0, b"\x01" if voter else b"\x00"))
 
     def record_commit(self) -> None:
         """Queues `commit_index` if it has risen, even if no other record is waiting."""

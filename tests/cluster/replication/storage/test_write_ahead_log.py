@@ -91,7 +91,7 @@ def test_commit_index_and_cluster_id_survive_compaction_and_restarts():
 def test_everything_that_was_flushed_is_recovered(disk, tmp_path):
     disk = disk(tmp_path) if disk is FileDisk else disk()
     log, _ = WriteAheadLog.open(disk, N1)
-    log.record_trust(True)
+    log.record_voter(True)
     log.record_vote(1, "n1")
     append(log, 1, 2, 3)
     flush(log)
@@ -266,7 +266,7 @@ def test_a_batch_started_before_a_log_reset_does_not_advance_the_durable_index()
 def small_log(segment_size_bytes: int = 500) -> tuple[SimulatedDisk, RecoveredLog]:
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=segment_size_bytes)
-    log.record_trust(True)
+    log.record_voter(True)
     log.record_vote(1, "n1")
     flush(log)
     for index in range(1, 10):
@@ -397,7 +397,7 @@ def test_truncating_the_last_segment_anywhere_recovers_an_earlier_state():
         lambda: log.record_vote(2, "n2"),
         lambda: log.truncate_from(2),
         lambda: append(log, 2, term=3),
-        lambda: log.record_trust(True),
+        lambda: log.record_voter(True),
     ):
         record()
         flush(log)
@@ -483,7 +483,7 @@ def with_a_last_batch(command):
     before = disk.contents()[name]
     log.record_vote(2, "n2")
     append(log, 2, term=2, command=command)
-    log.record_trust(is_trusted=False)
+    log.record_voter(voter=False)
     log.write_unmarked(log.take_batch())
     return name, before, disk.contents()[name], reopen(disk)
 
@@ -569,7 +569,7 @@ def test_a_segment_created_just_before_a_kill_survives_a_later_power_loss():
 def test_compaction_removes_segments_and_keeps_vote_term_and_later_entries():
     disk = SimulatedDisk()
     log, _ = WriteAheadLog.open(disk, N1, segment_size_bytes=300)
-    log.record_trust(True)
+    log.record_voter(True)
     log.record_vote(7, "n2")
     for index in range(1, 51):
         append(log, index, term=3 if index < 30 else 6)

@@ -97,7 +97,7 @@ class LogMachine(RuleBasedStateMachine):
 
     @rule(voter=st.booleans())
     def voter(self, voter):
-        self.log.record_trust(voter)
+        self.log.record_voter(voter)
         self.went(voter=voter)
 
     @rule(ahead=st.integers(0, 5))
