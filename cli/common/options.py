@@ -35,6 +35,7 @@ from raftbook.vocabulary.commands import (
     NewOrder,
     Release,
     ReplaceOrder,
+    Uncross,
 )
 from raftbook.vocabulary.fields import Amount, Field, Flag, Text, Whole, Word, alternatives, fields_of
 from raftbook.vocabulary.types import MAX_ENDED, MAX_INTEGER
@@ -101,7 +102,6 @@ _OTHER_NAMES: Final = {
     "time_in_force": "--tif",
     "maker_fee": "--maker",
     "taker_fee": "--taker",
-    "status": "--then",
 }
 _METAVARS: Final = {
     "trade_id": "TRADE_ID",
@@ -138,7 +138,8 @@ def fields_of_command(
         if name in arguments:
             declared = typer.Argument(**settings)
         else:
-            declared = typer.Option(_OTHER_NAMES.get(name, option_of(name)), **settings)
+            option = "--then" if (command, name) == (Uncross, "status") else _OTHER_NAMES.get(name, option_of(name))
+            declared = typer.Option(option, **settings)
         default = _default(command, fields[name])
         hint: Any = bool if default is False else str if default is _NEEDED else str | None
         options.append(_option(name, Annotated[hint, declared], default))

@@ -5,15 +5,14 @@ from typing import Final
 from cli.display.tables import Column, Json
 
 _OF_ORDER: Final = ("account", "side", "quantity", "symbol", "price", "status")
-_LEFT_OUT: Final = ("kind", "log_index", "timestamp", "not_after", "searched_index", "public_key", "offsets")
+_LEFT_OUT: Final = ("event", "log_index", "timestamp", "not_after", "searched_index", "public_key", "offsets")
 
 
 def _details(act: Json) -> str:
-    told = act.get("command") or act.get("event", act)
-    if (order := told.get("order")) is not None:
-        return " ".join(f"{'@ ' * (name == 'price')}{order[name]}" for name in _OF_ORDER if order.get(name))
-    fields = {} if told is act else told["hold"] if told.get("kind") == "hold_changed" else told
-    return " ".join(f"{name}={value}" for name, value in fields.items() if name not in _LEFT_OUT)
+    told = act.get("command") or act.get("event") or act.get("order", {})
+    if "order_id" in act:
+        return " ".join(f"{'@ ' * (name == 'price')}{told[name]}" for name in _OF_ORDER if told.get(name))
+    return " ".join(f"{name}={value}" for name, value in told.items() if name not in _LEFT_OUT)
 
 
 def _key(act: Json) -> str:

@@ -77,7 +77,10 @@ async def test_a_firm_keeps_its_secret_trades_with_a_token_and_sees_who_sent_eac
             assert token[-43:].encode() not in (await instance.communicate())[1]
         assert not path.exists()
 
-        assert own["key_id"] in await output_of("sent-by", "--order-id", "11", "-o", "table", **firm)
+        await output_of("replace", "--order-id", "11", "--account", "cora", "--price", "7", **admin)
+        found = json.loads(await output_of("sent-by", "--order-id", "11", **firm))
+        assert [act["key_id"] for act in found] == [own["key_id"], ADMIN.key_id]
         table = await output_of("account", "activity", ADMIN.key_id, "-o", "table", COLUMNS="250", **admin)
         assert "op=create_key" in table
         assert "cora buy 1 ACME @ 9.00 open" in table
+        assert "cora buy 1 ACME @ 7.00 open" in table

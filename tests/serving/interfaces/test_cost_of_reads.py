@@ -62,6 +62,7 @@ QUERIES = {
     "/v1/ledger": ["account=alice&limit=1000", "account=u0", "account=venue&limit=5", "account=alice&asset=A0&limit=5"],
     "/v1/past-balances": ["before={later}", "before={later}&account=u0"],
     "/v1/payment": ["account=alice&reference=w1"],
+    "/v1/sent-by": ["order_id=1"],
     "/v1/receipts/fill": ["account=alice&trade_id=1"],
     "/v1/receipts/balance": ["account=alice"],
     "/v1/history": ["", "checksum_from=1"],

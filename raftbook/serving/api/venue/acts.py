@@ -116,7 +116,7 @@ class ActHandlers(Handlers):
         acts, what = found.acts, "order" if page.reference is None else "payment"
         if not acts and page.cursor is None:
             if not found.complete_from:
-                raise ProblemError(404, f"unknown_{what}", f"your account has sent no such {what}; a payee sees no key")
+                raise ProblemError(404, f"unknown_{what}", "your account has not sent such an order or payment")
             acts = [Act(0, 0, UNKNOWN_KEY, what)]
         return HttpAnswer(Items(acts, self._document), log_index, headers=headers_of(found))
 
