@@ -20,7 +20,7 @@ SIMULATE := --seeds 200
 # The tests start hundreds of processes. With this variable, each would compile again all that it imports.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages check-programs docs docs-serve bench simulate remedies chaos programs fuzz-api \
+.PHONY: demo test test-wide test-failover test-system test-campaigns test-slow test-long soak lint style types check-pages check-programs docs docs-serve screenshots bench simulate remedies chaos programs fuzz-api \
 	histories test-deploy figures fix-failover distance mutants mutants-main-job mutants-engine \
 	wheel compiled interpreted test-compiled test-interpreted format lock clean
 
@@ -107,6 +107,12 @@ docs: $(VENV)/ready
 # Serves the pages at http://127.0.0.1:8000 while you write, and builds them again after each change.
 docs-serve: $(VENV)/ready
 	NO_MKDOCS_2_WARNING=1 $(BIN)/python -m mkdocs serve
+
+# Takes all pictures of docs/images again, from venues of its own. Needs chromium, and some minutes.
+screenshots: $(VENV)/ready
+	folder=$$(mktemp -d) && trap 'rm -r "$$folder"' EXIT && \
+	for script in tests/browser/*screenshots.py; do $(BIN)/python -m tests.browser.$$(basename $$script .py) "$$folder" || exit; done && \
+	for picture in docs/images/*.png; do cp "$$folder/$${picture##*/}" $$picture || exit; done
 
 # BENCH="cluster --seconds 30" measures only that.
 bench: $(VENV)/ready
