@@ -13,6 +13,7 @@ import raftbook
 from cli.main import app
 from raftbook.client import RaftbookClient
 from raftbook.errors import OutcomeUnknownError, ProblemError
+from raftbook.security.signing import fix_text_to_sign, sign
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import ReplaceOrder, SessionLogon
 from raftbook.vocabulary.types import MOST_SESSIONS, Number, SessionType, Side
@@ -20,8 +21,10 @@ from tests.extras.fix.test_trading import BUY, check, expect, log_on
 from tests.support.fix_text import stamp
 from tests.support.fix_venue import Venue
 from tests.support.keyed_venue import ADMIN, ALICES_READER, config_with_keys, venue_of
+from tests.support.keyed_venue import ALICE as ALICES_KEY
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import free_listener, serve, url_of
+from tests.support.waiting import until
 
 ALICE = ("alice", "RAFTBOOK")
 
@@ -29,7 +32,7 @@ ALICE = ("alice", "RAFTBOOK")
 def create(node: MemoryNode, *accounts: str) -> None:
     for account in accounts:
         node.submissions.enter_for_session(
-            account, [(SessionLogon(account, None, SessionType.TRADING, 0, node.origin, 0), None)]
+            account, [(SessionLogon(account, None, SessionType.TRADING, 0, node.origin, 0), None)], b""
         )
     node.cluster_nodes.run()
 
@@ -99,7 +102,7 @@ async def test_reset_and_forget_are_refused_if_the_session_changes_after_the_che
         assert told.startswith("reports_at_risk: the session has changed")
         logon = SessionLogon("buy", None, SessionType.DROP_COPY, 2, node.origin, 0)
         reset = admin.reset_fix_session("buy", "RAFTBOOK-DC")
-        assert await after(lambda: node.submissions.enter_for_session("buy", [(logon, None)]), reset) == told
+        assert await after(lambda: node.submissions.enter_for_session("buy", [(logon, None)], b""), reset) == told
         (listed,) = await admin.fix_sessions()
         assert (listed["node"], listed["waiting_reports"]) == ("n1", 1)
 
@@ -111,7 +114,7 @@ async def test_reusing_old_sequence_numbers_after_a_reset_neither_loses_reports_
         venue.order(Side.SELL, 100, 1)
         await admin.reset_fix_session(*ALICE, accept_report_loss=True)
         late = SessionLogon("alice", None, SessionType.TRADING, 2, venue.node.origin, 0)  # It has not seen the reset.
-        venue.node.submissions.enter_for_session("alice", [(late, None)])
+        venue.node.submissions.enter_for_session("alice", [(late, None)], b"")
         venue.node.cluster_nodes.run()
         assert (await admin.fix_sessions())[0]["node"] is None
         (logout,) = await (await log_on(venue, 5)).ask()
@@ -163,6 +166,25 @@ async def test_a_key_sees_the_sessions_of_its_accounts():
         answers = [await http.post(path + action) for action in ("/reset", "/end", "/end", "/reset")]
         answers += [await http.get("/v1/cluster"), await http.delete(path), await http.delete(path)]
         assert [answer.status_code for answer in answers] == [409, 200, 409, 200, 200, 200, 404]
+
+
+async def test_cancel_on_disconnect_has_the_key_of_the_logon_and_a_reset_that_of_the_admin():
+    keyed = await venue_of(config_with_keys())
+    async with Venue(node=keyed.service) as venue, keyed.client(ADMIN) as http:
+        client = await venue.connect(*ALICE)
+        password = sign(ALICES_KEY.secret, fix_text_to_sign(*ALICE))
+        client.send(f"35=A|98=0|108=3600|8013=Y|553={ALICES_KEY.key_id}|554={password}")
+        await client.next()
+        client.send("35=D|11=a|55=ACME|54=1|38=1|40=2|44=1|59=1")
+        await client.next()
+        client.send("35=5")
+        await until(lambda: keyed.service.state.exchange.sessions.get(1).connected_at is None)
+        reset = await http.post("/v1/fix/sessions/alice/RAFTBOOK/reset", params={"accept_report_loss": "true"})
+        assert reset.status_code == 200
+        acts = (await http.get("/v1/sent-by", params={"order_id": 1})).json()
+        (control,) = (await http.get(f"/v1/keys/{ADMIN.key_id}/activity")).json()
+    assert [(act["action"], act["key_id"]) for act in acts] == [("order", "alice001"), ("cancel", "alice001")]
+    assert (control["action"], control["command"]["action"]) == ("admin", "reset")
 
 
 def test_an_in_memory_exchange_has_no_fix_sessions():
