@@ -47,6 +47,16 @@ def test_an_invalid_question_is_refused_with_its_position_in_the_file(old, new, 
         config_of(old, new)
 
 
+def test_a_configured_instrument_can_have_an_end_and_a_first_status():
+    hour = '{ symbol = "H1", price_decimals = 2, status = "auction", end_time = 2050-01-01T00:00:00Z }'
+    config = config_of("instruments = [", f"instruments = [{hour},")
+    exchange = Exchange(feature_level=NEWEST_LEVEL)
+    exchange.apply(1, Entry(1, (Run("configuration", 1, config.founding_commands),)))
+    assert (exchange.schedule("H1").end_time, exchange.books["H1"].status.label) == (2524608000 * 10**9, "auction")
+    assert parse_config(dumps(config), file="again.toml", environ={}) == config
+    assert other_than_configured(config, exchange) == {}
+
+
 def test_optional_prediction_market_settings_are_parsed():
     snow = (
         '{ question = "SNOW", title = "Snow?", quote_asset = "USD", rules = "a\\nb", end_time = 2050-01-01T00:00:00Z }'
@@ -57,5 +67,5 @@ def test_optional_prediction_market_settings_are_parsed():
     assert (exchange.schedule("SNOW").end_time, exchange.catalog.wordings["SNOW"].rules) == (2524608000 * 10**9, "a\nb")
     assert parse_config(dumps(config), file="again.toml", environ={}) == config
     assert other_than_configured(config, exchange) == {}
-    with pytest.raises(ConfigError, match="RACE-ANN has a schedule, and its question an end_time"):
+    with pytest.raises(ConfigError, match="RACE-ANN has a schedule, and it or its question an end_time"):
         config_of("title =", "end_time = 2050-01-01T00:00:00Z, title =")
