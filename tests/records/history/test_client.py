@@ -153,9 +153,9 @@ async def test_entries_are_batched_and_resent_until_acknowledged(story):
         for count in (2, 1, 1):
             keeper.trade(count)
             await keeper.say(seconds=1)
-        await keeper.say(EntriesReceived(6))
+        await keeper.say(EntriesReceived(7))
         await keeper.restart()
-        await keeper.say(EntriesReceived(7), Missing(1, 2, 0), SpaceUsed(0.5))
+        await keeper.say(EntriesReceived(8), Missing(1, 2, 0), SpaceUsed(0.5))
         keeper.trade()
 
 
@@ -187,7 +187,7 @@ async def test_the_history_process_is_restarted_when_its_backlog_exceeds_the_lim
     story, monkeypatch, messages, trouble
 ):
     async with Keeper(story) as keeper:
-        for index in (4, 5):
+        for index in (5, 6):
             keeper.trade()
             await keeper.say(seconds=1)
             await keeper.say(EntriesReceived(index))
@@ -203,7 +203,7 @@ async def test_the_history_process_is_restarted_when_its_backlog_exceeds_the_lim
 async def test_a_node_accepts_a_history_file_immediately_only_if_its_digest_matches(story):
     async with Keeper(story) as keeper:
         keeper.trade(3)
-        for found in (keeper.found(5), keeper.found(5, b"another"), keeper.found(6, b""), keeper.found(8)):
+        for found in (keeper.found(6), keeper.found(6, b"another"), keeper.found(7, b""), keeper.found(9)):
             await keeper.say(found)
         keeper.trade(3)
 
@@ -213,7 +213,7 @@ async def test_a_node_accepts_a_history_file_immediately_only_if_its_digest_matc
 )
 async def test_a_history_file_already_in_use_is_trusted_without_a_digest(story, sign):
     async with Keeper(story) as keeper:
-        await keeper.say(sign, Synced(0), keeper.found(3, b""), keeper.found(3, b"another"), keeper.found(4))
+        await keeper.say(sign, Synced(0), keeper.found(4, b""), keeper.found(4, b"another"), keeper.found(5))
 
 
 async def test_a_normal_startup_verifies_the_history_file_without_comparing_sample_trades(story):
@@ -221,18 +221,18 @@ async def test_a_normal_startup_verifies_the_history_file_without_comparing_samp
         keeper.node.restore_from_itself()
         keeper.trade()
         keeper.node.restore_from_itself()
-        marks = ((4, keeper.node.state.chain_digest),)
-        await keeper.say(keeper.found(4, b"", marks), keeper.found(5, b"", marks))
+        marks = ((5, keeper.node.state.chain_digest),)
+        await keeper.say(keeper.found(5, b"", marks), keeper.found(6, b"", marks))
         await keeper.restart()
         keeper.trade()
-        await keeper.say(keeper.found(9, b"", marks))
+        await keeper.say(keeper.found(10, b"", marks))
 
 
 async def test_a_node_with_its_whole_log_verifies_the_file_without_sample_trades(story):
     async with Keeper(story, SimpleNamespace(state=StateMachine())) as keeper:
         keeper.node = MemoryNode()
         keeper.trade()
-        await keeper.say(keeper.found(9))
+        await keeper.say(keeper.found(10))
 
 
 async def test_a_history_file_is_verified_against_recent_trades_and_transfers(story, monkeypatch):
@@ -246,7 +246,7 @@ async def test_a_history_file_is_verified_against_recent_trades_and_transfers(st
             "a deposits 5 USD ref=z",
         ):
             keeper.node.execute(parse_command(line))
-        await keeper.say(keeper.found(9, b""))
+        await keeper.say(keeper.found(10, b""))
         assert keeper.sent[Evidence].witnesses[0].part == encode_plain("y")
 
 
@@ -262,7 +262,7 @@ async def test_a_query_survives_a_restart_of_the_history_process_but_fails_at_it
         await keeper.say()
         await keeper.restart()
         await keeper.say(*[Answered(2, msgspec.Raw(encode([7])))] * 2, seconds=2)
-        await keeper.say(Fault("locked"), EntriesReceived(4), seconds=2)
+        await keeper.say(Fault("locked"), EntriesReceived(5), seconds=2)
         await keeper.restart()
     assert await calls[1] == (7,)
     for call, reason in ((calls[0], "it is still catching up"), (calls[2], "locked")):
@@ -312,27 +312,27 @@ async def test_a_stalled_history_sync_is_reported_as_overdue(story, monkeypatch)
     review(1)
     async with keeper:
         keeper.trade()
-        for message in (EntriesReceived(4), Synced(0, 4), Progress(), EntriesReceived(4), Synced(4), Synced(0, 4)):
-            review(4)
+        for message in (EntriesReceived(5), Synced(0, 5), Progress(), EntriesReceived(5), Synced(5), Synced(0, 5)):
+            review(5)
             await keeper.say(message, seconds=2)
-        review(4)
-        review(9)
+        review(5)
+        review(10)
         await keeper.restart()
-        review(9)
+        review(10)
 
 
 async def test_history_failures_and_recoveries_are_reported_with_their_cause(story):
     async with Keeper(story) as keeper:
         await keeper.say(Notice("look", {"a": 1}), Notice("fine", {}, is_warning=False))
         for cause in ("full", "", "full"):
-            await keeper.say(Fault(cause), JobResult("HISTORY_COPY", cause), EntriesReceived(3))
+            await keeper.say(Fault(cause), JobResult("HISTORY_COPY", cause), EntriesReceived(4))
         await keeper.say(Crashed("no memory"))
         await keeper.restart()
         await keeper.restart()
         for error in (ConnectionResetError(), ValueError("odd")):
             keeper.reader.set_exception(error)
             await keeper.say(seconds=1.01)
-        for message in (Fault("full"), Fault(""), EntriesReceived(3)):
+        for message in (Fault("full"), Fault(""), EntriesReceived(4)):
             await keeper.say(message)
         await keeper.restart()
 
@@ -341,7 +341,7 @@ async def test_a_node_sends_the_cluster_time_to_its_history_process(story, monke
     monkeypatch.setattr(history_client, "_TELL_TIME_S", 3)
     async with Keeper(story, keep_days=1) as keeper:
         keeper.time = 7
-        await keeper.say(EntriesReceived(3), seconds=5)
+        await keeper.say(EntriesReceived(4), seconds=5)
         await keeper.restart()
         await keeper.say(seconds=4)
 
