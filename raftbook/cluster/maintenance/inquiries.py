@@ -54,7 +54,7 @@ def ask_members(
     It tries their addresses in `table` and in the configuration, and takes a few seconds. Raises CertificateError if
     the configured TLS files are missing.
     """
-    peers = known_nodes(config, node_id, table, binding).peers
+    peers = known_nodes(config, node_id, table, binding, with_observers=True).peers
     greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
 
     def may_be_member(peer: str, greeting: Greeting) -> bool:

@@ -176,15 +176,23 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
 
 
 def why_behind(node_id: str, journal: Journal, notice: ClusterNotice) -> str | None:
-    """Returns how the logs end if the sender of `notice` has a newer log than `journal`, or else None."""
-    if isinstance(notice, LogNotice):
-        # This is Raft's order of logs. A deposed leader can have the longer log, and yet lack accepted commands.
-        is_newer = (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index)
-        theirs = f"It ends with entry {notice.last_index:,} of term {notice.last_term}"
-    else:
-        is_newer, theirs = notice.commit_index > journal.last_index, f"It has {notice.commit_index:,} committed entries"
-    own = f"the log of {node_id} ends with entry {journal.last_index:,} of term {journal.last_term}"
-    return f"{theirs}, but {own}" if is_newer else None
+    """Returns the reason if the sender of `notice` has a better log than `journal`, or else None.
+
+    Committed entries come first, and then Raft's order of logs. A deposed leader can have the longer log, or the later
+    term, and yet lack accepted commands.
+    """
+    index, lacks = notice.commit_index, f"It has committed entry {notice.commit_index:,}, which {node_id} lacks"
+    if not isinstance(notice, LogNotice):
+        return lacks if index > journal.last_index else None
+    if index > journal.base_index and journal.term_at(index) != notice.commit_term:
+        return lacks
+    has_our_commits = index >= journal.commit_index or notice.last_term == journal.last_term
+    if has_our_commits and (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index):
+        return (
+            f"It ends with entry {notice.last_index:,} of term {notice.last_term}, but the log of {node_id} ends with "
+            f"entry {journal.last_index:,} of term {journal.last_term}"
+        )
+    return None
 
 
 def _why_not_lost(node_id: str, greetings: Mapping[tuple[str, Address], Greeting]) -> str:

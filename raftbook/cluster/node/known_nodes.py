@@ -44,6 +44,8 @@ def known_nodes(
     table: Mapping[str, NodeRecord],
     binding: Binding | None = None,
     voters: tuple[str, ...] = (),
+    *,
+    with_observers: bool = False,
 ) -> KnownNodes:
     """Build the view of node `node_id` from the exchange's node `table`, or from `config` if it is empty. O(nodes)."""
     records = table or {
@@ -51,7 +53,7 @@ def known_nodes(
         for node in config.nodes
     }
     members = tuple(record for record in records.values() if record.removed_at is None)
-    votes = any(record.is_voter for record in members if record.node_id == node_id)
+    votes = with_observers or any(record.is_voter for record in members if record.node_id == node_id)
     configured = {node.id: node.peer for node in config.nodes}
     # Ignore addresses logged before a recovery: they belong to the old cluster, which may still run. The current voters
     # are an exception, since they belong to this cluster.

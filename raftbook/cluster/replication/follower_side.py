@@ -95,6 +95,12 @@ class FollowerSide:
                 return known.leader
         return None
 
+    def distrusted(self) -> None:
+        """Makes a recovery wait for a later entry than any that this member may have helped to commit."""
+        for known in self._leaders.values():
+            if known.end_index is not None:
+                known.end_index = max(known.end_index, self._journal.last_index)
+
     def elected(self) -> None:
         """Drops a partly received snapshot, which a leader does not need."""
         self._collector.abort()

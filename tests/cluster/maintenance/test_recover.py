@@ -7,12 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from raftbook.cluster.config.cluster_file import load_config
-from raftbook.cluster.maintenance import repair
+from raftbook.cluster.maintenance import inquiries, repair
 from raftbook.cluster.maintenance.repair import vote_alone
 from raftbook.cluster.offline import StoredNode
 from raftbook.cluster.replication.network.inquiry import Greeting
 from raftbook.cluster.replication.network.messages import Binding, ClusterNotice, LogNotice
 from raftbook.errors import DamagedLogError, DataFolderError, MajorityNeededError
+from raftbook.vocabulary.records import NodeRecord
 from tests.cluster.offline.written_node import ACME, WrittenNode
 from tests.support.single_node import single_node
 
@@ -82,10 +83,11 @@ async def test_recovery_is_refused_if_a_peer_may_belong_to_another_cluster(node,
 @pytest.mark.parametrize(
     ("notice", "is_refused"),
     [
-        (LogNotice(None, 3, last_term=2, last_index=4), True),
-        (LogNotice(None, 3, last_term=1, last_index=6), True),
-        (LogNotice(None, 5, last_term=1, last_index=5), False),
-        (LogNotice(None, 9, last_term=0, last_index=9), False),
+        (LogNotice(None, 3, commit_term=2, last_term=2, last_index=4), True),
+        (LogNotice(None, 3, commit_term=1, last_term=1, last_index=6), True),
+        (LogNotice(None, 5, commit_term=1, last_term=1, last_index=5), False),
+        (LogNotice(None, 0, commit_term=0, last_term=0, last_index=9), False),
+        (LogNotice(None, 4, commit_term=0, last_term=0, last_index=4), True),
         (ClusterNotice(None, 6), True),
         (ClusterNotice(None, 5), False),
     ],
@@ -97,6 +99,14 @@ def test_recovery_is_refused_if_a_reachable_node_has_a_newer_log(node, tmp_path,
     with pytest.raises(MajorityNeededError, match=r"n4 .* a newer log") if is_refused else nullcontext():
         vote_alone(THREE, "n1", tmp_path, accept_loss=True)
     assert bool(lists_of_voters(node)) != is_refused
+
+
+def test_recovery_of_an_observer_asks_the_other_observers_too(monkeypatch):
+    asked = []
+    monkeypatch.setattr(inquiries, "ask_nodes", lambda _config, _node_id, places: asked.extend(places) or {})
+    table = {one.id: NodeRecord(one.id, one.peer_address, one.api_address, one.id == "n1", 2) for one in THREE.nodes}
+    inquiries.ask_members(THREE, "n2", table, None)
+    assert [node_id for node_id, _ in asked] == ["n1", "n3"]
 
 
 def test_recovery_refuses_a_damaged_log(node, tmp_path):

@@ -58,6 +58,17 @@ def test_a_leader_whose_disk_hangs_resigns_if_the_others_can_write(sync_s, withi
         execute(cluster, cluster.others(leader)[0], 2 + 10 * sync_s)
 
 
+def test_a_slow_leader_stays_if_no_majority_can_do_without_its_disk():
+    with with_syncs_of(2.0) as (cluster, leader):
+        execute(cluster, leader, 9)
+        dead, fast = cluster.others(leader)
+        dead.kill()
+        fast.sync_s, term = (0.005, 0.005), leader.raft.term
+        for _ in range(4):
+            execute(cluster, leader, 9)
+        assert (leader.leads, leader.raft.term) == (True, term)
+
+
 def test_a_leader_does_not_wait_for_ever_for_followers_whose_disks_hang():
     with with_syncs_of(0.005) as (cluster, leader):
         for node in cluster.others(leader):

@@ -201,6 +201,13 @@ class TestRecovery:
             member.hear("n2", AppendEntries(1, index, 1, 1000, ((1, ENTRY),)))
         assert (member.raft.applied_index, member.raft.is_trusted) == (4, False)
 
+    def test_an_old_copy_does_not_recover_by_an_entry_that_it_has_helped_to_commit(self):
+        member = Member().follow()
+        member.hear("n2", AppendEntries(2, 3, 2, 4, ((2, ENTRY),)))
+        member.raft.reminded(30)
+        member.wait()
+        assert (member.raft.applied_index, member.raft.is_trusted) == (4, False)
+
     def test_a_leader_that_has_sent_only_a_snapshot_ends_no_recovery(self):
         member = Member(is_trusted=False)
         member.hear("n2", AppendEntries(2, 0, 0, 9, ()))
