@@ -2,7 +2,7 @@
 
     python -m tools.soak --minutes 5
 
-The simulator gets half of the time, and the other kinds of tests share the rest. Each runs at least once, and a run
+The simulator and the explorer get the largest shares of the time. Each runs at least once, and a run
 that has begun is finished. Ctrl-C stops early. The exit code is 1 if a run failed, and else 130 after Ctrl-C.
 The faults of histories run only as root, since they mount small disks.
 """
@@ -27,7 +27,7 @@ SHOWN_LINES: Final = 40
 """Of the output of a run that failed."""
 PARSER_TESTS: Final = ("tests/fuzzing/", "tests/formats/", "tests/test_codec.py", "tests/cluster/replication/network/")
 ENGINE_LIVES: Final = ("", " --lists", " --sessions", " --venue")
-WEIGHTS: Final = {"simulator": 4}
+WEIGHTS: Final = {"simulator": 4, "explorer": 2}
 """How many shares of the time a kind gets. The others get one."""
 
 
@@ -47,6 +47,7 @@ def kinds_of_tests() -> dict[str, list[str]]:
     kinds = {
         "simulator": [simulate],
         "accidents": [f"{simulate} --accidents"],
+        "explorer": [f"{PYTHON} -m tests.cluster.explorer --lives 1000 --seed {{seed}}"],
         "engine": [f"{engine}{life}{tight}" for life in ENGINE_LIVES for tight in ("", " --tight")],
         "programs": [f"{PYTHON} -m tests.system.chaos.programs --seeds {{seed}} --count 10"],
         "lives": [f"{PYTHON} -m tests.client.lives --count 4 --seed {{seed}}"],
