@@ -123,9 +123,11 @@ class PaymentTable:
 
     def lines(self, check: Callable[[str, str], str | None]) -> Iterator[Line]:
         first_lines: dict[tuple[str, str], int] = {}
+        total = Decimal(0)
         for row in self._rows:
             try:
                 fields = self._fields(row, check)
+                total += self._checked_against(total, row, fields)
             except InvalidCommandError as error:
                 yield Line(row.number, None, str(error))
                 continue
@@ -135,6 +137,17 @@ class PaymentTable:
             else:
                 fault = f"line {first} has the reference {reference} for {account} too, and only one would be paid"
                 yield Line(row.number, None, f"{fault}; give each payment its own reference")
+
+    def _checked_against(self, total: Decimal, row: Row, fields: Mapping[str, str]) -> Decimal:
+        """Returns the row's amount. Raises InvalidCommandError if the row may be the `total` of the rows above it."""
+        number, reference = fields["amount"].partition(" ")[0], fields["reference"]
+        amount = Decimal(number) if re.fullmatch(r"[0-9]+(\.[0-9]+)?", number) else Decimal(0)
+        # Options give the other fields, so a total needs only a label where the reference is.
+        is_bare = sum(map(bool, row.cells)) == 2 and not any(map(str.isdecimal, reference))
+        is_sum = len(self._rows) > 2 and row is self._rows[-1] and amount == total > 0
+        if is_bare and (is_sum or reference.casefold().rstrip(":") in TOTALS):
+            raise InvalidCommandError(f"{reference[:40]!r} may be a total; delete the row, or add a column account")
+        return amount
 
     def _fields(self, row: Row, check: Callable[[str, str], str | None]) -> dict[str, str]:
         marks = [cell for cell in row.cells[: self._first + 1] if cell.startswith("#")]

@@ -91,6 +91,14 @@ def test_nothing_is_guessed(data, options, words):
 
 
 @pytest.mark.parametrize(
+    ("last", "is_refused"), [("Total,13", True), ("Summe,12.00", True), ("rent,13", False), ("inv-3,12", False)]
+)
+def test_a_total_is_not_paid_if_options_give_the_account_and_the_asset(last, is_refused):
+    *_, found = read(f"reference,amount\ninv-1,5\ninv-2,7\n{last}\n", op="withdraw", account="bob", asset="EUR")
+    assert ("may be a total" in str(found)) == is_refused
+
+
+@pytest.mark.parametrize(
     ("reference", "is_refused"), [(123456789012345, False), (1234567890123450, True), ("1234567890123456", False)]
 )
 def test_a_numeric_cell_may_have_15_digits(reference, is_refused):
