@@ -135,6 +135,7 @@ def test_starting_a_moved_venue_fails_instead_of_creating_an_empty_cluster(tmp_p
     shutil.move(tmp_path / "old", tmp_path / "new")
     result = CliRunner().invoke(app, ["node", "start", "--config", str(tmp_path / "new/raftbook.toml")])
     assert (result.exit_code, f"{tmp_path / 'old/data'} is missing" in result.stderr) == (1, True)
+    assert f"create that folder, and remove {tmp_path / 'new/cluster.json'}" in result.stderr
     assert not (tmp_path / "old").exists()
 
 

@@ -45,6 +45,7 @@ async def test_a_venue_without_its_volume_founds_nothing_until_a_backup_is_resto
 
     refused = raftbook("node", "start", *config, folder=cluster.folder, variables=NOTED)
     assert (refused.returncode, "on a volume" in refused.stderr, str(note) in refused.stderr) == (1, True, True)
+    assert f"`raftbook restore BACKUP --same-cluster {' '.join(config)}`" in refused.stderr
 
     assert raftbook("restore", "saved", "--same-cluster", *config, folder=cluster.folder).returncode == 0
     await cluster.start_and_elect()
@@ -69,18 +70,27 @@ async def test_a_founder_with_peers_and_an_empty_folder_waits_for_them(make_clus
     assert "the node's folder is empty" in cluster.log_path("n1").read_text()
 
 
-@pytest.mark.parametrize("lost", ["n1", "n1/log-*"])
-async def test_the_only_node_saves_its_state_and_halts_when_its_files_are_deleted(make_cluster, lost):
-    cluster, cluster_id = await paid_venue(make_cluster)
-    own = cluster.data_folder("n1")
+@pytest.mark.parametrize(("lost", "variables"), [("n1", {}), ("n1/log-*", NOTED)])
+async def test_the_only_node_saves_its_state_and_halts_when_its_files_are_deleted(make_cluster, lost, variables):
+    cluster, cluster_id = await paid_venue(make_cluster, variables)
+    own, config = cluster.data_folder("n1"), ("--config", str(cluster.config_path("n1")), "--id", "n1")
+    assert raftbook("backup", "old", *config, folder=cluster.folder).returncode == 0
     key = (own / "signing.key").read_bytes()
     for path in own.parent.glob(lost):
         path.rename(cluster.folder / path.name)  # Unlike a recursive removal, this is one step.
     await until(lambda: not cluster.is_running("n1"), deadline_s=DEADLINE_S)
     (saved,) = own.parent.glob("n1.*")
-    assert f"The whole state is saved in {saved}." in cluster.log_path("n1").read_text()
+    assert re.search(f"{re.escape(str(saved))} has the state.*history may lack", cluster.log_path("n1").read_text())
+
+    (older := own.with_name("n1.rescued-20200101T000000Z")).mkdir()
+    for words in ("node", "start"), ("restore", "old", "--same-cluster"):
+        refused = raftbook(*words, *config, folder=cluster.folder, variables=variables)
+        assert refused.returncode == 1
+        assert f"{saved} has the state" in refused.stderr
+        assert f"elsewhere too: {older}" in refused.stderr
     assert own.exists() == (lost != "n1")
 
+    older.rmdir()
     shutil.rmtree(own, ignore_errors=True)
     saved.rename(own)
     await cluster.start_and_elect()

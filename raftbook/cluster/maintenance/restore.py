@@ -19,7 +19,7 @@ from raftbook.cluster.maintenance.inquiries import ask_nodes, may_have_log
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.backup import Manifest, verify_backup
-from raftbook.cluster.offline.node_folder import RESTORING_NAME, has_files, refuse_backup
+from raftbook.cluster.offline.node_folder import RESTORING_NAME, has_files, refuse_backup, refuse_beside_rescued
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.cluster.replication.journal import REGULAR_COMMAND
 from raftbook.cluster.replication.membership import Voters
@@ -74,7 +74,7 @@ def restore_same_cluster(backup: Backup, config: Config, node_id: str, data_dir:
 
     Raises:
         ConfigError: the configuration or the node does not belong to the cluster of the backup.
-        DataFolderError: the node's folder is not empty.
+        DataFolderError: the node's folder is not empty, or the node has saved its state beside it.
         MajorityNeededError: a running node was not restored from this backup.
         StorageError: a disk operation failed.
     """
@@ -146,6 +146,7 @@ def _check_folder(backup: Backup, folder: Path) -> None:
         raise DataFolderError(f"{folder} is within the backup; give another --data-dir")
     try:
         refuse_backup(folder)
+        refuse_beside_rescued(folder)
         is_used = has_files(folder)
     except OSError as error:
         raise StorageError(f"cannot read {folder}: {error.strerror}; check your permissions") from error

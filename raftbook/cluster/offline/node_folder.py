@@ -42,6 +42,26 @@ def refuse_backup(folder: Path) -> None:
         )
 
 
+def steps_after_rescue(own: Path, saved: Path) -> str:
+    """Says how to go on with the folder in which a sole voter has saved its state."""
+    return (
+        f"{saved} has the state that this node saved when it lost its files, with all accepted orders and payments. "
+        f"To go on with it, move {own} away, give the saved folder that name, move the old subfolder `history` into "
+        "it if that is left, and start the node. The history may lack the last entries"
+    )
+
+
+def refuse_beside_rescued(folder: Path) -> None:
+    """Raises DataFolderError if the node has saved its state beside `folder`. A log in `folder` may lack its end."""
+    own = folder.resolve()
+    if saved := sorted(own.parent.glob(f"{own.name}.rescued-*Z")):
+        older = f". Move these older folders elsewhere too: {', '.join(map(str, saved[:-1]))}" if saved[1:] else ""
+        raise DataFolderError(
+            f"{steps_after_rescue(own, saved[-1])}. To give up that state instead, move the saved folder out of "
+            f"{own.parent}{older}"
+        )
+
+
 def find_node_folder(data_dir: Path) -> Path:
     """Returns `data_dir` if it holds a log, or else its only subfolder that does.
 

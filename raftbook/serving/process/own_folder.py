@@ -19,7 +19,7 @@ from raftbook.cluster.member.signing_key import signer_of
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes
 from raftbook.cluster.node.service import NodeService
-from raftbook.cluster.offline.node_folder import holds_a_log
+from raftbook.cluster.offline.node_folder import holds_a_log, steps_after_rescue
 from raftbook.cluster.replication.storage.disk import FileDisk
 from raftbook.cluster.replication.storage.log_segments import is_segment_name
 from raftbook.cluster.replication.storage.snapshot_files import is_snapshot_name
@@ -39,9 +39,9 @@ class ClusterNote(msgspec.Struct):
     has_peers: bool
 
 
-def noted_id(config_folder: Path, folder: Path) -> str | None:
+def noted_id(config_file: Path, folder: Path, data_dir: Path | None) -> str | None:
     """Returns the noted cluster id. Raises DataFolderError if `folder` has no log, and no peer can supply one."""
-    path = config_folder.resolve() / CLUSTER_NOTE_NAME
+    path = config_file.parent.resolve() / CLUSTER_NOTE_NAME
     try:
         if not path.exists():
             return None
@@ -50,10 +50,12 @@ def noted_id(config_folder: Path, folder: Path) -> str | None:
             return note.cluster_id
     except (OSError, msgspec.DecodeError) as error:
         raise DataFolderError(f"cannot compare {path} with {folder}: {error}; repair that") from error
+    options = ["--config", str(config_file), "--id", folder.name, *(["--data-dir", str(data_dir)] if data_dir else [])]
     raise DataFolderError(
         f"this venue has run before, but {folder} has no log, so nothing was started. If its data is on a volume, "
         "mount that. If the data was moved, correct data_dir. If it is lost, run `raftbook restore BACKUP "
-        f"--same-cluster`. For a new, empty venue with the same keys, run `rm {shlex.quote(str(path))}`"
+        f"--same-cluster {shlex.join(options)}`. For a new, empty venue with the same keys, run "
+        f"`rm {shlex.quote(str(path))}`"
     )
 
 
@@ -102,10 +104,7 @@ def rescued(node: NodeService, folder: StorageFolder, loss: StorageError) -> Sto
     except Exception as error:  # noqa: BLE001 (the same)
         cause = cause_of(error) or f"it took more than {RESCUE_S:g} s"
         return StorageError(f"{loss}. The state could not be saved ({cause}); restore the files or a backup")
-    return StorageError(
-        f"{loss}. The whole state is saved in {target}. To go on with it, move {own} away, give the saved folder that "
-        "name, move the subfolder `history` into it if that is left, and start the node"
-    )
+    return StorageError(f"{loss}. {steps_after_rescue(own, target)}")
 
 
 def _write_folder(node: NodeService, old: StorageFolder, path: Path) -> None:
