@@ -17,10 +17,18 @@ def test_each_start_writes_a_new_private_token_and_deletes_only_its_own(tmp_path
         assert redacted(f"got {first}") == "got rb_token_alice001_…"
     assert not path.exists()
     with token_in(path, "alice001") as second:
-        path.write_text(first)  # Another instance has started, and then died.
+        path.write_text(first)  # The token of a killed instance stays behind like this.
     assert path.read_text() == first != second
     with token_in(path, "alice001") as third:
         assert path.read_text() == third
+
+
+def test_a_second_instance_leaves_the_token_of_a_running_one(tmp_path):
+    path = tmp_path / "token"
+    with token_in(path, "alice001") as first:
+        with pytest.raises(ConfigError, match="a running instance uses it"), token_in(path, "alice001"):
+            pass
+        assert path.read_text() == first
 
 
 @pytest.mark.parametrize("kind", ["key", "empty", "folder", "link"])
