@@ -305,8 +305,11 @@ class FileDisk:
         """
         with self._explained("check", None), ignored((errno.ENOENT,)):
             for name in choose(sorted(self._kept)):
-                if not self._at(name).exists() and name in self._kept:  # Another thread may just have removed it.
-                    raise StorageError(f"{self._at(name)} was deleted or moved while the node ran")
+                try:
+                    self._at(name).stat()
+                except FileNotFoundError:
+                    if name in self._kept:  # Another thread may just have removed it.
+                        raise StorageError(f"{self._at(name)} was deleted or moved while the node ran") from None
             locked = self._lock_descriptor
             if locked is not None and not os.path.samestat(os.fstat(locked), self._at(_LOCK_NAME).stat()):
                 raise StorageError(f"{self._folder} was replaced while the node ran")

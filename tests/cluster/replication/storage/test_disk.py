@@ -303,3 +303,16 @@ def test_a_log_on_a_full_disk_writes_from_the_reserve_and_can_be_reopened(small_
 def test_the_advice_for_a_full_disk_names_the_inodes_if_they_are_what_it_lacks(tmp_path, monkeypatch, inodes, advice):
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_files=inodes[0], f_favail=inodes[1]))
     assert advice in str(refusal("create", tmp_path / "log", OSError(errno.ENOSPC, "No space left on device")))
+
+
+def test_a_file_that_cannot_be_checked_is_not_reported_as_deleted(tmp_path):
+    disk, path = FileDisk(tmp_path), tmp_path / "log"
+    path.touch()
+    disk.lock()
+    path.unlink()
+    with pytest.raises(StorageError, match="was deleted"):
+        disk.check_files(list)
+    path.symlink_to(path)
+    with pytest.raises(StorageError, match=os.strerror(errno.ELOOP)):
+        disk.check_files(list)
+    disk.close()
