@@ -12,7 +12,19 @@ def _details(act: Json) -> str:
     told = act.get("command") or act.get("event") or act.get("order", {})
     if "order_id" in act:
         return " ".join(f"{'@ ' * (name == 'price')}{told[name]}" for name in _OF_ORDER if told.get(name))
-    return " ".join(f"{name}={value}" for name, value in told.items() if name not in _LEFT_OUT)
+    return _fields(told)
+
+
+def _fields(told: Json) -> str:
+    return " ".join(f"{name}={_words(value)}" for name, value in told.items() if name not in _LEFT_OUT)
+
+
+def _words(value: object) -> str:
+    if isinstance(value, dict):
+        return f"({_fields(value)})"
+    if isinstance(value, list):
+        return ", ".join(map(_words, value)) or "none"
+    return str(value).lower() if isinstance(value, bool | None) else str(value)
 
 
 def _key(act: Json) -> str:
@@ -20,7 +32,7 @@ def _key(act: Json) -> str:
 
 
 _SHARED: Final = (
-    Column("time (UTC)", "timestamp"),
+    Column("time (UTC)", "timestamp", wrapped=True),
     Column("action", "action"),
     Column("order", "order_id", right=True, rare=True),
 )
@@ -29,4 +41,4 @@ _TRADES: Final = Column(
     "trades", lambda act: " ".join(str(fill["trade_id"]) for fill in act.get("fills", ())), wrapped=True, rare=True
 )
 ACTS: Final = (*_SHARED, _DETAILS, _TRADES)
-SENT_BY: Final = (*_SHARED, Column("key", _key), _DETAILS._replace(rank=1))
+SENT_BY: Final = (*_SHARED, Column("key", _key, wrapped=True), _DETAILS._replace(rank=1))

@@ -78,6 +78,7 @@ _NEXT_COMMANDS: Final[Mapping[str, str]] = {
     "no_quorum": "`raftbook cluster status` shows which nodes are missing and how to start them",
     "unauthenticated": "an administrator creates one with `raftbook account create NAME --role read`",
     "unknown_order": "`raftbook orders --account ACCOUNT` lists the orders of an account",
+    "unknown_payment": "`raftbook payment REFERENCE` shows whether it was refused",
 }
 """Code of a problem -> the command that helps, if the problem's message names none."""
 

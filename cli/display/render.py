@@ -358,8 +358,9 @@ TRADES: Final = (
 
 
 def _next_step(instrument: Json) -> str:
-    step = instrument.get("next_step")
-    return "" if step is None else f"{step['status']} at {moment(step['time'])}"
+    if (step := instrument.get("next_step")) is None:
+        return ""
+    return f"{'ends' if step['status'] == 'ended' else step['status']} at {moment(step['time'])}"
 
 
 INSTRUMENTS: Final = (

@@ -69,11 +69,13 @@ class _OwnKey(Keys):
     def __init__(self, origin: str, key: KeyRecord, token: str, rivals_ahead_ns: Callable[[], list[int]]) -> None:
         super().__init__(origin, partial(_only, key), rivals_ahead_ns)
         self._key, self._token = key, token
+        if token:
+            self.bearer_advice = "send the token from --token-file as `Authorization: Bearer TOKEN`; without it, "
 
     def of_token(self, token: str) -> KeyRecord:
-        if not TOKEN.fullmatch(token):
+        if not token.startswith("rb_token_") and (token.lstrip().startswith("rb_") or not self._token):
             return super().of_token(token)
-        if not compare_digest(token, self._token):
+        if not (TOKEN.fullmatch(token) and compare_digest(token, self._token)):
             raise unauthenticated(
                 "this token is not that of this instance; each start writes a new one to --token-file"
             )

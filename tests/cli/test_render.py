@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 
 from cli.common.diagnosis import advice
-from cli.display import render
+from cli.display import acts, render
 from cli.display.output import console, error_console, spinner
 from cli.display.tables import FittingTable, facts, utc_time
 from raftbook.client.verification import NodeDigests, judge
@@ -399,3 +399,21 @@ def test_a_users_text_in_a_title_or_beside_a_spinner_is_not_read_as_markup(capsy
     assert all(text in printed for printed in capsys.readouterr())
     monkeypatch.setattr("sys.stderr.isatty", lambda: True)
     assert spinner(text).renderable.text.plain == text
+
+
+def test_an_end_that_is_still_to_come_is_in_the_present_tense():
+    instrument = {"symbol": "ACME", "next_step": {"status": "ended", "time": 1893456000 * 10**9}}
+    assert "ends at 2030-01-01" in "".join(drawn(table_of(render.INSTRUMENTS, [instrument])))
+
+
+def test_the_details_of_an_act_have_no_python_values():
+    event = {"hold": {"account": "ann", "log_index": 3}, "captured": True, "accounts": ["a", "b"], "legs": [{"n": 1}]}
+    shown = "".join(drawn(table_of(acts.ACTS, [{"action": "payment", "event": event}])))
+    assert "hold=(account=ann) captured=true accounts=a, b legs=(n=1)" in shown
+
+
+@pytest.mark.parametrize("key_id", ["k" * 16, "k" * 32])
+def test_the_senders_of_an_order_fit_80_columns_without_a_broken_word(key_id):
+    act = {"action": "replace", "timestamp": 0, "order_id": 7, "key": "known", "key_id": key_id}
+    shown = " ".join(drawn(table_of(acts.SENT_BY, [{**act, "for_all_accounts": True}]), 80))
+    assert {"action", "replace", "order", "00:00:00.000000", key_id, "accounts)"} <= {*shown.split()}

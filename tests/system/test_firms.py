@@ -66,6 +66,10 @@ async def test_a_firm_keeps_its_secret_trades_with_a_token_and_sees_who_sent_eac
                     await http.post("/v1/orders", json=order, headers={**bearer, "Origin": "https://example.org"}),
                 ]
                 assert [one.status_code for one in refused] == [401, 401, 401, 401, 403]
+                assert ["--token-file" in one.text for one in refused] == [True, True, True, False, False]
+                for wrong in ("Bearer", "Bearer wrong", f"Bearer {token[:-1]}"):
+                    answer = await http.get("/v1/book/ACME", headers={"Authorization": wrong})
+                    assert (answer.status_code, "--token-file" in answer.text) == (401, True)
                 trader = PROJECT_FOLDER / "examples" / "trader.mjs"
                 async with running("node", trader, url, RAFTBOOK_TOKEN_FILE=str(path)) as program:
                     while "99.00" not in json.loads(await program.stdout.readline())["bids"]:
@@ -80,6 +84,9 @@ async def test_a_firm_keeps_its_secret_trades_with_a_token_and_sees_who_sent_eac
         await output_of("replace", "--order-id", "11", "--account", "cora", "--price", "7", **admin)
         found = json.loads(await output_of("sent-by", "--order-id", "11", **firm))
         assert [act["key_id"] for act in found] == [own["key_id"], ADMIN.key_id]
+        async with running(*RAFTBOOK, "sent-by", "--reference", "rent", "--account", "cora", **admin) as asked:
+            errors = (await asked.communicate())[1].decode()
+        assert "the account has sent no accepted payment with this reference; `raftbook payment" in errors
         table = await output_of("account", "activity", ADMIN.key_id, "-o", "table", COLUMNS="250", **admin)
         assert "op=create_key" in table
         assert "cora buy 1 ACME @ 9.00 open" in table

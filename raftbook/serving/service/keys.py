@@ -36,6 +36,9 @@ class Keys:
     `rivals_ahead_ns` returns how far each such clock is ahead of this machine's.
     """
 
+    bearer_advice = ""
+    """The start of the refusal of a request without credentials, if this server also takes a token of its own."""
+
     def __init__(
         self, origin: str, find: Callable[[str], KeyRecord | None], rivals_ahead_ns: Callable[[], Iterable[int]]
     ) -> None:

@@ -139,15 +139,16 @@ async def _let_in(request: Request, declared: Endpoint) -> None:
     service = service_of(request.scope)
     if service.keys is None or declared.role is None:
         return
-    caller, token = caller_of(request.scope), token_of(request.headers)
+    caller, token = caller_of(request.scope), token_of(request.headers, service.keys.bearer_advice)
     if declared.is_for_joining and token is not None and token.startswith(JOIN_PREFIX):
         keep_caller(request.scope, service.keys.joining(caller, token))
         return
     record = await key_in_headers(service.keys, request, service.limits.max_body_bytes)
     if record is None:
         raise unauthenticated(
-            "this server requires an API key: send a read key as `Authorization: Bearer rb_read_…`, or sign the "
-            "request with a trade or admin key (on the command line, set RAFTBOOK_API_KEY or use `--api-key @FILE`)"
+            f"{service.keys.bearer_advice}this server requires an API key: send a read key as `Authorization: Bearer "
+            "rb_read_…`, or sign the request with a trade or admin key (on the command line, set RAFTBOOK_API_KEY or "
+            "use `--api-key @FILE`)"
         )
     caller.sign_in(record)
     caller.check_role(declared.role)

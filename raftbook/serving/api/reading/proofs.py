@@ -19,7 +19,7 @@ async def key_in_headers(keys: Keys, request: Request, max_body_bytes: int) -> K
 
     The body is read only if the headers are valid.
     """
-    token = token_of(request.headers)
+    token = token_of(request.headers, keys.bearer_advice)
     if token is not None:
         return keys.of_token(token)
     claim = claim_of(request.headers)

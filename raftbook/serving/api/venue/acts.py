@@ -116,7 +116,9 @@ class ActHandlers(Handlers):
         acts, what = found.acts, "order" if page.reference is None else "payment"
         if not acts and page.cursor is None:
             if not found.complete_from:
-                raise ProblemError(404, f"unknown_{what}", "your account has not sent such an order or payment")
+                who = "no account has sent an" if page.accounts is None else "the account has sent no"
+                name = "id" if page.reference is None else "reference"
+                raise ProblemError(404, f"unknown_{what}", f"{who} accepted {what} with this {name}")
             acts = [Act(0, 0, UNKNOWN_KEY, what)]
         return HttpAnswer(Items(acts, self._document), log_index, headers=headers_of(found))
 
