@@ -147,13 +147,13 @@ class EntryKeys(Head, array_like=True, gc=False):
     """The keys (vocabulary/key_bytes.py) of an entry's runs of commands. A run that left nothing to store is omitted.
 
     For each run, `runs` has three numbers: the place of its key in `keys`, how many orders it has placed, and how many
-    items it has. Both count from the entry's first. `commands` has the bytes of admin commands and holds, by
-    the number of their run.
+    items it has. Both count from the entry's first. `commands` has the bytes of admin commands and holds, at
+    the number of their run, and ends with the last of them. It is no map, since `after_fields` cannot walk one.
     """
 
     keys: list[bytes]
     runs: list[int]
-    commands: dict[int, bytes] = {}
+    commands: list[bytes] = []
 
 
 class _PaymentHead(Struct, array_like=True, gc=False):

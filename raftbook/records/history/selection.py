@@ -177,13 +177,14 @@ def _with_keys(
     for first, log_index, timestamp, runs in entries:
         keys: dict[bytes, int] = {}
         numbers: list[int] = []
-        commands: dict[int, bytes] = {}
+        commands: list[bytes] = []
         begin = first
         for count, key, command in runs:
             end = first + count
             is_kept = len(command) > 0 and _has_acted(events[offsets[begin] : offsets[begin + 1]])
             if is_kept:
-                commands[len(numbers) // 3] = command
+                commands += [b""] * (len(numbers) // 3 - len(commands))
+                commands.append(command)
             if is_kept or ends[end] > ends[begin] or placed[end] > placed[begin]:
                 numbers += (keys.setdefault(key, len(keys)), placed[end] - placed[begin], ends[end] - ends[begin])
             begin = end

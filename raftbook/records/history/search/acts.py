@@ -60,7 +60,7 @@ def _acts_in(reader: Reader, index: int, only: tuple[bytes, ...] | None = None) 
             key = marks.keys[place]
             if only is None or key in only:
                 act = partial(Act, index, marks.timestamp, key)
-                if command := marks.commands.get(run):
+                if run < len(marks.commands) and (command := marks.commands[run]):
                     acts.append(act("payment" if type(decode_command(command)) is Hold else "admin", command=command))
                 acts += [act("order", one) for one in range(order_id, order_id + orders)]
                 acts += _stored_acts(items[at : at + count], key)
