@@ -161,6 +161,18 @@ def draw_actions(random, machines, count, stress, victim):
     return actions
 
 
+def draw_twist(random, machines, victim):
+    """The first actions after a situation: nothing, a crash, a new link, or a link that is late for a moment."""
+    choice = random.choice
+    link = random.sample(
+        [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
+    )
+    new = [("meet", *link), ("beat",)]
+    late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",)]
+    some = ("flow", random.randrange(1, 16), random.randrange(99))
+    return choice(([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late]))
+
+
 def situations(node):
     """Coarse views of one node: of its disk, of its snapshots, and of the leaders that it hears."""
     raft, log, world = node.raft, node.journal, node.world
@@ -215,8 +227,7 @@ class Search:
             (chosen,) = random.choices(list(self._visits), [1 / cost for cost in costs])
             life, victim, its_theme = self._beginnings[chosen]
             theme, count = random.choice((theme, its_theme)), random.choice((4, 8, 16))
-            if random.random() < 0.2:  # Every situation is a crash point.
-                life = life._replace(actions=[*life.actions, ("restart", random.choice((victim, victim, "all")))])
+            life = life._replace(actions=life.actions + draw_twist(random, life.shape.machines, victim))
         self._theme = theme
         return life._replace(actions=life.actions + draw_actions(random, life.shape.machines, count, theme, victim))
 
