@@ -7,7 +7,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.errors import ProblemError
-from raftbook.records.history import block_table
+from raftbook.records.history import block_table, selection
 from raftbook.records.history.search import acts
 from raftbook.security.signing import format_key
 from raftbook.serving.process.node_app import NodeApp
@@ -49,6 +49,7 @@ async def open_firms(stack, *, is_upgraded=True):
 @pytest.fixture(params=[2, 64], ids=["small blocks", "no block"])
 async def firms(request, monkeypatch):
     monkeypatch.setattr(block_table, "ITEMS_PER_BLOCK", request.param)
+    monkeypatch.setattr(selection, "walks", request.param == 2)  # The compiled build walks the bytes of items.
     monkeypatch.setattr(acts, "BLOCKS_PER_PAGE", 2)
     async with AsyncExitStack() as stack:
         firms = await open_firms(stack)
