@@ -43,6 +43,7 @@ def draw_beginning(random):
         level=level,
         readded=readded,
         joined=joined,
+        ticks=choice((0, 12)),
         snapshot_entries=choice((10**9, 10**9, 2, 5)),
         append_bytes=choice((1, 1, 120, 1 << 20)),
         window_bytes=choice((1, 120, 400, 1 << 20)),
@@ -168,7 +169,7 @@ def draw_twist(random, machines, victim):
         [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
     )
     new = [("meet", *link), ("beat",)]
-    late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",)]
+    late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",), ("flow",)]
     some = ("flow", random.randrange(1, 16), random.randrange(99))
     return choice(([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late]))
 

@@ -62,7 +62,7 @@ class Shape(NamedTuple):
     """A cluster before its life. With `level`, it has a log of 0.16.0 at that feature level, without a list of voters.
 
     In such a log, the last `readded` founders were removed, and added again at once. Or `joined` machines have
-    become voters, which has put lists at its end. With `snapshot_entries`, nodes write snapshots by themselves.
+    become voters after `ticks` commands, so it ends with lists. With `snapshot_entries`, nodes write snapshots unasked.
     """
 
     founders: int = 3
@@ -70,6 +70,7 @@ class Shape(NamedTuple):
     level: int = 0
     readded: int = 0
     joined: int = 0
+    ticks: int = 0
     snapshot_entries: int = 10**9
     append_bytes: int = 1 << 20
     window_bytes: int = 1 << 20
@@ -126,6 +127,7 @@ class World:
         again = self.founders[len(self.founders) - self.shape.readded :]
         groups = [[RaiseLevel(NEWEST_LEVEL), *(add_node(name, is_voter=True) for name in self.founders)]]
         groups += [[RemoveNode(name), add_node(name, is_voter=True)] for name in again]
+        groups += [[Tick()]] * self.shape.ticks
         groups += [[add_node(name, is_voter=True)] for name in voters[len(self.founders) :]]
         commands, sequence = [NO_OP_COMMAND], 1
         for group in groups if self.shape.level > 1 else [[Tick()]]:
@@ -532,7 +534,7 @@ class World:
 
     def _end(self, node, *, is_noticed):
         node.is_up = False
-        for other in self.running:
+        for other in self.nodes.values():
             self.wires.pop((other.node_id, node.node_id), None)
             if is_noticed:
                 self.hang_up(other, node)
