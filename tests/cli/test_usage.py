@@ -96,9 +96,9 @@ class TestHelp:
 class TestImports:
     """What makes a command start at once, counted in modules: seconds depend on the machine."""
 
-    def loaded_by(self, *arguments):
+    def loaded_by(self, *arguments, before="", args="sys.argv[1:]"):
         program = (
-            "import sys; from cli.main import app; code = app(sys.argv[1:], standalone_mode=False); "
+            f"import sys; {before}from cli.main import app; code = app({args}, standalone_mode=False); "
             "print(code, *sys.modules, file=sys.stderr)"
         )
         finished = subprocess.run(
@@ -136,9 +136,14 @@ class TestImports:
             "cli.extras.bench",
         } & {*modules}
 
-    def test_submit_imports_no_streaming_or_rendering_modules(self):
+    @pytest.mark.parametrize(
+        "how",
+        [{"args": "None"}, {"before": "from raftbook.client import client; client._NEEDED_LATER = (); "}],
+        ids=["from a shell", "inside a program, but for what its client loads for a failover"],
+    )
+    def test_submit_imports_no_streaming_or_rendering_modules(self, how):
         with served_node() as url:
-            modules = self.loaded_by(*BUY, "--quantity", "1", "--price", "1", "--url", url)
+            modules = self.loaded_by(*BUY, "--quantity", "1", "--price", "1", "--url", url, **how)
         assert "raftbook.client.client" in modules
         assert {*HEAVY_MODULES, "cryptography.hazmat.primitives.serialization"} & {*modules} == set()
 

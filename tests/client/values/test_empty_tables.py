@@ -36,7 +36,8 @@ def check_columns_without_rows(table):
 
 @pytest.mark.parametrize("read", READS)
 def test_an_empty_table_keeps_its_columns(traded, read):
-    check_columns_without_rows(getattr(traded, read)(*["BTCUSDT"] if read in ("trades", "candles") else []))
+    needed = {"trades": ["BTCUSDT"], "candles": ["BTCUSDT"], "key_activity": ["0123456789abcdef"]}.get(read, [])
+    check_columns_without_rows(getattr(traded, read)(*needed, **({"order_id": 2} if read == "sent_by" else {})))
 
 
 @pytest.mark.parametrize("what", ["fills", "orders", "trades", "transfers", "ledger", "settlements"])
