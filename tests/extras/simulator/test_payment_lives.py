@@ -32,14 +32,14 @@ def test_the_same_seed_gives_the_same_life():
 
 
 @pytest.mark.parametrize(
-    ("fault", "owner", "name", "bug", "finding"),
+    ("seed", "fault", "owner", "name", "bug", "finding"),
     [
-        ("stale pages", Buckets, "_read", lambda file, number: file._row(number)[4:], "counted twice"),
-        ("lose a history", Coverage, "missing", lambda *_: (), "counted twice"),
+        (1, "stale pages", Buckets, "_read", lambda file, number: file._row(number)[4:], "counted twice"),
+        (2, "lose a history", Coverage, "missing", lambda *_: (), "counted twice"),
     ],
     ids=["stale pages pass", "holes do not count"],
 )
-def test_a_planted_bug_is_found(monkeypatch, fault, owner, name, bug, finding):
+def test_a_planted_bug_is_found(monkeypatch, seed, fault, owner, name, bug, finding):
     monkeypatch.setattr(owner, name, bug)
     with pytest.raises(AssertionError, match=finding):
-        live_with_payments(1, steps=60, focus=Focus(3, faults=(fault,)))
+        live_with_payments(seed, steps=60, focus=Focus(3, faults=(fault,)))

@@ -83,7 +83,7 @@ def test_disabling_a_remedy_also_disables_its_fallback_and_both_are_restored_aft
 
 
 def test_the_simulate_command_fails_when_the_without_option_disables_an_engine_remedy():
-    name = "nothing is executed late"
+    name = "a client order id is one order"
     command = [sys.executable, "-m", "cli", "simulate", "--seed", "1", "--without", name, "-o", "json"]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     assert "broke a promise" in result.stderr
