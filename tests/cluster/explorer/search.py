@@ -32,6 +32,7 @@ RUSHES = ((0, 1, 2, 4, 8, ALL), (2, 5, 10, 20), (3, ALL, ALL), (1, 2, 3, 4, 6), 
 
 
 def draw_beginning(random):
+    """Returns the first actions of a life, and the node that it stresses."""
     choice = random.choice
     founders = choice((1, 2, 3, 3, 3, 3, 3, 5))
     spare = choice({1: (2, 3), 2: (1, 3), 3: (0, 1, 1, 2, 2), 5: (0, 0, 1)}[founders])
@@ -56,11 +57,24 @@ def draw_beginning(random):
     names = [f"n{number + 1}" for number in range(shape.machines)]
     actions = [("round",)] * choice((0, 1, 1, 1, 1, 1)) or [("connect",)]
     actions += [("back_up", choice(names[:founders])), ("copy", "all"), ("submit", "leader", choice((1, 4))), ("flow",)]
-    if random.random() < 0.3:
-        actions.append(("hold", choice(("leader", "all")), choice(names[:founders])))
-    if level != 1 and not joined and random.random() < 0.5:
+    is_absent = random.random() < 0.5
+    if is_absent:
+        actions.append(("hold", choice(("leader", "all", "all")), victim := choice(names[:founders])))
+    if level != 1 and not joined and random.random() < 0.5 + 0.3 * is_absent:
         actions += [*(("add", name, "voter") for name in names[founders:]), *[("round",)] * 4]
-    return Life(shape, actions)
+    if not is_absent:
+        return Life(shape, actions), choice(names)
+    return Life(shape, actions + draw_absence(random, names) + draw_twist(random, len(names), victim)), victim
+
+
+def draw_absence(random, names):
+    """The cluster works on while one node hears nothing. It orders, compacts its logs, and changes its leader."""
+    work = (
+        [("submit", "leader", random.choice((1, 3))), ("flow",)],
+        [("snapshot", "all"), *[("report", "all"), ("flow",)] * 2],
+        [("transfer", random.choice((random.choice(names), names[-1]))), ("flow",)],
+    )
+    return [words for step in random.sample(work, random.choice((0, 1, 2, 3, 3))) for words in step]
 
 
 def draw_actions(random, machines, count, stress, victim):
@@ -163,13 +177,17 @@ def draw_actions(random, machines, count, stress, victim):
 
 
 def draw_twist(random, machines, victim):
-    """The first actions after a situation: nothing, a crash, a new link, or a link that is late for a moment."""
+    """The first actions after a situation: nothing, a crash, a new link, or a link that is late for a moment.
+
+    With a late link, all that was held may arrive meanwhile.
+    """
     choice = random.choice
     link = random.sample(
         [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
     )
     new = [("meet", *link), ("beat",)]
     late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",), ("flow",)]
+    late = [*choice(([], [("release_all",)])), *late]
     some = ("flow", random.randrange(1, 16), random.randrange(99))
     return choice(([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late]))
 
@@ -204,7 +222,8 @@ def situations(node):
             is_heard = known is not None and known.term == leader.raft.term
             leaders.append((leader is world.leader, leader.node_id in raft.voters, is_heard, is_behind))
     if lags:
-        yield "leaders", raft.is_trusted, bool(log.commit_index), tuple(sorted(leaders))
+        has_old_list = raft.voters != world.leader.raft.voters
+        yield "leaders", raft.is_trusted, bool(log.commit_index), has_old_list, tuple(sorted(leaders))
 
 
 class Search:
@@ -221,8 +240,7 @@ class Search:
         """Draws a new life, or goes on from a situation. The rarer and the nearer that is, the likelier."""
         random, theme = self.random, self.random.choice(THEMES)
         if not self._beginnings or random.random() < 0.3:
-            life, count = draw_beginning(random), random.choice((10, 20, 40))
-            victim = f"n{random.randrange(life.shape.machines) + 1}"
+            (life, victim), count = draw_beginning(random), random.choice((10, 20, 40))
         else:
             costs = [visits**1.5 * (5 + len(self._beginnings[one][0].actions)) for one, visits in self._visits.items()]
             (chosen,) = random.choices(list(self._visits), [1 / cost for cost in costs])
