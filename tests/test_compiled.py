@@ -15,7 +15,7 @@ from hatchling.builders.wheel import WheelBuilder
 
 import hatch_build
 from raftbook.engine import is_compiled
-from tests.test_architecture import nodes_of, parse
+from tests.support.sources import nodes_of, parse
 
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 

@@ -18,7 +18,7 @@ from functools import cache
 
 import pytest
 
-from tests.test_architecture import ENGINE, MODULES, PACKAGES, TREE, imports_of, nodes_of, within
+from tests.support.sources import ENGINE, MODULES, PACKAGES, TREE, imports_of, nodes_of, within
 
 pytestmark = pytest.mark.xdist_group("sources")  # One worker parses them.
 

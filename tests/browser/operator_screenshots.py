@@ -12,8 +12,8 @@ from pathlib import Path
 from playwright.async_api import async_playwright
 
 from tests.browser.chromium import launch, save_small
-from tests.browser.test_keys import guarded_cluster
-from tests.browser.test_venue import CONTRACT, deposit, enter, open_with_key, order, press
+from tests.support.browser.keys import guarded_cluster
+from tests.support.browser.venue import CONTRACT, deposit, enter, open_with_key, order, press
 
 QUESTION = {**CONTRACT, "floor_price": "0", "cap_price": "1"}
 HOURS = [

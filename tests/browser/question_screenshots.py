@@ -19,8 +19,8 @@ from playwright.async_api import Page, async_playwright
 from raftbook.extras.classroom.pseudonyms import pseudonym_of
 from tests.browser.chromium import launch, save_small
 from tests.browser.conftest import DESK, PHONE
-from tests.browser.test_questions import question, venue_of_questions
-from tests.browser.test_venue import deposit, enter, open_with_key, order, press
+from tests.support.browser.questions import question, venue_of_questions
+from tests.support.browser.venue import deposit, enter, open_with_key, order, press
 
 RULES = "Yes if customers can download Atlas 2.0 by the deadline. A beta does not count.\nMaria decides."
 QUESTIONS = {

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.browser.test_modules import blank, run  # noqa: F401 (a fixture)
+from tests.support.browser.modules import blank, run  # noqa: F401 (a fixture)
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session"), pytest.mark.usefixtures("cluster")]
 

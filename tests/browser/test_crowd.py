@@ -14,9 +14,9 @@ from playwright.async_api import expect
 import raftbook
 from raftbook.security.signing import format_key
 from tests.browser.conftest import PATIENCE_MS, PHONE
-from tests.browser.test_keys import KEYS
-from tests.browser.test_questions import question, venue_of_questions
-from tests.browser.test_venue import deposit, enter, open_with_key
+from tests.support.browser.keys import KEYS
+from tests.support.browser.questions import question, venue_of_questions
+from tests.support.browser.venue import deposit, enter, open_with_key
 
 pytestmark = [pytest.mark.long, pytest.mark.asyncio(loop_scope="session")]
 

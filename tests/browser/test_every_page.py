@@ -17,7 +17,7 @@ from raftbook.sandbox import Sandbox
 from raftbook.serving.api.page import page_routes
 from tests.browser.conftest import ASSETS, DEPOSITS, INSTRUMENTS, Pages
 from tests.browser.operator_screenshots import QUESTION
-from tests.browser.test_venue import order
+from tests.support.browser.venue import order
 from tests.support.prepared_processes import PreparedCluster
 
 if TYPE_CHECKING:

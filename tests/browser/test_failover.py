@@ -6,10 +6,10 @@ from playwright.async_api import expect
 import raftbook
 from raftbook.security.signing import format_key
 from tests.browser.conftest import PATIENCE_MS
-from tests.browser.test_keys import KEYS, guarded_cluster
-from tests.browser.test_page import enter as enter_in_ticket
-from tests.browser.test_questions import MONEY, contract, quotes
-from tests.browser.test_venue import open_with_key, press, send
+from tests.support.browser.keys import KEYS, guarded_cluster
+from tests.support.browser.questions import MONEY, contract, quotes
+from tests.support.browser.trading_page import enter as enter_in_ticket
+from tests.support.browser.venue import open_with_key, press, send
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 

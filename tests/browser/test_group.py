@@ -9,8 +9,8 @@ from raftbook.extras.classroom.pseudonyms import pseudonym_of
 from raftbook.extras.classroom.roster import read_roster
 from raftbook.security.signing import format_key
 from tests.browser.conftest import PATIENCE_MS
-from tests.browser.test_keys import KEYS, guarded_cluster, use_key
-from tests.browser.test_venue import deposit, enter, open_with_key, press
+from tests.support.browser.keys import KEYS, guarded_cluster, use_key
+from tests.support.browser.venue import deposit, enter, open_with_key, press
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 

@@ -2,60 +2,27 @@
 
 import asyncio
 import re
-from contextlib import asynccontextmanager
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-import msgspec
 import pytest_asyncio
 from playwright.async_api import expect
 
-from raftbook.cluster.config.cluster import LimitsConfig, RankingConfig, SecurityConfig
-from raftbook.security.signing import ApiKey, derive_public_key, format_key
-from raftbook.vocabulary.commands import CreateKey
-from raftbook.vocabulary.types import Role
-from tests.browser.conftest import ASSETS, INSTRUMENTS, PATIENCE_MS
-from tests.browser.test_page import enter
-from tests.support.certificates import security_of
-from tests.support.prepared_processes import PreparedCluster
+from raftbook.security.signing import format_key
+from tests.browser.conftest import PATIENCE_MS
+from tests.support.browser.trading_page import enter
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from playwright.async_api import Browser, Page, Route
+    from playwright.async_api import Browser, Route
 import pytest
 
+from tests.support.browser.keys import KEYS, guarded_cluster, use_key
+
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
-
-KEYS = {
-    "operator": ApiKey(Role.ADMIN, "adminkey", bytes(range(32))),
-    "trader": ApiKey(Role.TRADE, "tradekey", bytes(range(1, 33))),
-    "watcher": ApiKey(Role.READ, "readkey0", bytes(range(2, 34))),
-    "viewer": ApiKey(Role.READ, "viewkey0", bytes(range(3, 35))),
-}
-ACCOUNTS = {"operator": ("*",), "trader": ("alice",), "watcher": ("alice",), "viewer": ()}
-
-
-@asynccontextmanager
-async def guarded_cluster(
-    folder: Path, node_count: int, *, instruments: tuple = INSTRUMENTS, ranking: bool = False, tls: bool = False
-) -> AsyncIterator[PreparedCluster]:
-    """It requires keys. By default, it has markets with and without money."""
-    keys = tuple(
-        CreateKey(key.key_id, name, key.role, ACCOUNTS[name], derive_public_key(key.secret))
-        for name, key in KEYS.items()
-    )
-    limits = LimitsConfig(storage_reserve_bytes=1 << 20)
-    market = {"assets": ASSETS, "instruments": instruments}
-    with PreparedCluster(folder, node_count=node_count, limits=limits, **market) as cluster:
-        security = security_of(folder / "tls", cluster.node_ids) if tls else SecurityConfig(require_keys=True)
-        cluster.config = msgspec.structs.replace(cluster.config, security=security, keys=keys)
-        cluster.config = msgspec.structs.replace(cluster.config, ranking=RankingConfig(enabled=ranking))
-        cluster.read_key = format_key(KEYS["watcher"])
-        await cluster.start_and_elect()
-        yield cluster
 
 
 @pytest_asyncio.fixture(loop_scope="session")
@@ -63,11 +30,6 @@ async def guarded(tmp_path: Path) -> AsyncIterator[str]:
     """The URL of a cluster of one that requires keys."""
     async with guarded_cluster(tmp_path, 1) as cluster:
         yield cluster.url("n1")
-
-
-async def use_key(page: Page, text: str) -> None:
-    await page.fill("#key-text", text)
-    await page.get_by_role("button", name="Use this key").click()
 
 
 async def test_a_late_401_from_before_the_login_does_not_reopen_the_key_dialog(guarded: str, browser: Browser):

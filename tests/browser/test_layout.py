@@ -7,6 +7,7 @@ from playwright.async_api import expect
 
 from raftbook.client import RaftbookClient
 from tests.browser.conftest import DESK, PHONE
+from tests.support.browser.trading_page import on_screen
 
 if TYPE_CHECKING:
     from playwright.async_api import Locator
@@ -16,12 +17,6 @@ if TYPE_CHECKING:
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 SIZES = (PHONE, (1024, 768), (1180, 820), DESK)
-
-
-async def on_screen(*parts: Locator) -> None:
-    """Each is whole on the screen, without scrolling. A box that cuts it off counts too."""
-    for part in parts:
-        await expect(part).to_be_in_viewport(ratio=0.99, timeout=10_000)
 
 
 async def test_the_book_and_the_receipt_button_are_visible_at_every_width(pages: Pages, cluster):

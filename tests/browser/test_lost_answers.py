@@ -7,7 +7,7 @@ import pytest
 from playwright.async_api import expect
 
 from raftbook import RaftbookClient
-from tests.browser.test_page import enter, open_orders
+from tests.support.browser.trading_page import enter, open_orders
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 

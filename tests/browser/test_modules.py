@@ -1,57 +1,26 @@
 """The page's modules that touch no document, in a browser, as they run in it; numbers are held against Python's own."""
 
-import json
+# ruff: noqa: F811 (the fixtures are imported)
+
 import random
 import re
 import time
 from decimal import Decimal
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
-import pytest_asyncio
 
 from raftbook.market_data.candles import CANDLE_INTERVALS, SECOND_NS
 from raftbook.security import signing
-from raftbook.serving.api.page import load_assets
 from raftbook.vocabulary.types import Role
+from tests.support.browser.modules import blank, run  # noqa: F401 (fixtures)
 from tests.support.number_cases import IN_OTHER_UNITS, NO_NUMBERS, READ, UNITS
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from playwright.async_api import Page
 
-    from playwright.async_api import Browser, Page
-
-    from raftbook.extras.local_cluster.local_cluster import LocalCluster
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
-
-BIG = "(_, value) => (typeof value === 'bigint' ? `${value}n` : value)"
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def blank(cluster: LocalCluster, browser: Browser) -> AsyncIterator[Page]:
-    """A page of a node's origin on which nothing runs, so that its modules can be imported."""
-    context = await browser.new_context(timezone_id="America/New_York")
-    page = await context.new_page()
-    await page.goto(f"{cluster.url('n1')}/assets/vendor/inter.LICENSE.txt")
-    yield page
-    await context.close()
-
-
-MODULES = {Path(name).stem: name for name in load_assets() if name.endswith(".js")}
-
-
-async def run(page: Page, modules: str, code: str, argument: Any = None) -> Any:
-    """What `code` returns, BigInts as texts with an n; `modules` are the names of those that it may use."""
-    names = modules.split()
-    imports = ", ".join(f"import('/assets/{MODULES[name]}')" for name in names)
-    function = f"""async (argument) => {{
-      const [{", ".join(names)}] = await Promise.all([{imports}]);
-      const run = async () => {{ {code} }};
-      return JSON.stringify(await run() ?? null, {BIG});
-    }}"""
-    return json.loads(await page.evaluate(function, argument))
 
 
 INSTRUMENT = """const { Instrument } = await import("/assets/market/instrument.js");

@@ -8,7 +8,7 @@ from playwright.async_api import expect
 
 from raftbook.basics.listening import free_ports
 from tests.browser.conftest import PATIENCE_MS
-from tests.browser.test_keys import use_key
+from tests.support.browser.keys import use_key
 from tests.support.documented_commands import Step, reader
 
 pytestmark = [pytest.mark.long, pytest.mark.asyncio(loop_scope="session")]

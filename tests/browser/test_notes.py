@@ -10,10 +10,23 @@ import pytest
 from playwright.async_api import Page, expect
 
 from tests.browser.conftest import PHONE, SMALL_PHONE
-from tests.browser.test_page import enter as enter_in_ticket
-from tests.browser.test_slips import trade_as
-from tests.browser.test_ticket import add_funded_market, add_market, answer
-from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
+from tests.support.browser.trading_page import enter as enter_in_ticket
+from tests.support.browser.venue import (  # noqa: F401
+    add_funded_market,
+    add_market,
+    answer,
+    deposit,
+    enter,
+    fill,
+    open_with_key,
+    order,
+    page,
+    press,
+    row,
+    send,
+    trade_as,
+    venue,
+)
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 

@@ -2,7 +2,6 @@
 
 import json
 import time
-from contextlib import asynccontextmanager
 from decimal import Decimal
 from random import Random
 
@@ -15,24 +14,17 @@ from raftbook.security.signing import derive_public_key, format_key
 from raftbook.vocabulary.types import Role
 from tests.browser.accessibility import violations
 from tests.browser.conftest import ASSETS, PATIENCE_MS, PHONE, SMALL_PHONE
-from tests.browser.test_keys import KEYS, guarded_cluster, use_key
-from tests.browser.test_modules import run
-from tests.browser.test_venue import CONTRACT, TITLE, deposit, enter, open_with_key, order, press
 from tests.support.api_keys import key_of
+from tests.support.browser.keys import KEYS, use_key
+from tests.support.browser.modules import run
+from tests.support.browser.questions import MONEY, contract, question, quotes, venue_of_questions
+from tests.support.browser.venue import TITLE, deposit, enter, open_with_key, order, press
 from tests.support.prepared_processes import PreparedCluster
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 
 CARD = f"/#account=alice&key={format_key(KEYS['trader'])}"
-MONEY = [deposit(account, "1000", "start") for account in ("alice", "bob", "house")]
-
-
-@asynccontextmanager
-async def venue_of_questions(folder, node_count):
-    async with guarded_cluster(folder, node_count, instruments=(), ranking=True) as cluster:
-        enter(cluster.url("n1"), *MONEY)
-        yield cluster
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")
@@ -51,19 +43,6 @@ async def page(browser):
         page.on("console", lambda said: "Policy" in said.text and errors.append(said.text))
         yield page
     assert errors == []
-
-
-def question(name, title=TITLE, **terms):
-    return {"op": "add_question", "question": name, "title": title, "quote_asset": "USD", **terms}
-
-
-def contract(symbol, **terms):
-    return {**CONTRACT, "symbol": symbol, "title": TITLE, "floor_price": "0", "cap_price": "1", **terms}
-
-
-def quotes(symbol):
-    levels = (("sell", "10", "0.40"), ("sell", "100", "0.60"), ("buy", "100", "0.36"))
-    return [order("house", side, quantity, symbol, price) for side, quantity, price in levels]
 
 
 def bet_of_alice(url, symbol):

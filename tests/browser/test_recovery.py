@@ -8,7 +8,7 @@ from playwright.async_api import expect
 from raftbook import RaftbookClient
 from raftbook.cluster.maintenance.repair import vote_alone
 from tests.browser.conftest import Pages
-from tests.browser.test_page import enter
+from tests.support.browser.trading_page import enter
 from tests.system.system_cluster import SystemCluster
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]

@@ -8,24 +8,24 @@ from playwright.async_api import Page, expect
 import raftbook
 from raftbook.security.signing import format_key
 from tests.browser.conftest import SMALL_PHONE
-from tests.browser.test_keys import KEYS, use_key
-from tests.browser.test_page import enter as enter_in_ticket
-from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
+from tests.support.browser.keys import KEYS, use_key
+from tests.support.browser.trading_page import enter as enter_in_ticket
+from tests.support.browser.venue import (  # noqa: F401
+    deposit,
+    enter,
+    fill,
+    open_with_key,
+    order,
+    orders_of,
+    page,
+    press,
+    row,
+    send,
+    trade_as,
+    venue,
+)
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
-
-
-def orders_of(url: str, account: str) -> list[tuple[str, str]]:
-    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
-        return [(one["quantity"], one["price"]) for one in client.orders(account=account, consistency="linearizable")]
-
-
-async def trade_as(page: Page, url: str, account: str, symbol: str = "ACME") -> None:
-    await open_with_key(page, f"{url}/#{symbol}", "operator")
-    await page.locator("#connection[data-phase=live]").wait_for()
-    await page.fill("#account", account)
-    await page.press("#account", "Enter")
-    await expect(page.locator("#hint-tick")).to_contain_text("tick")
 
 
 async def test_a_double_click_a_double_tap_or_a_held_enter_places_one_order(venue: str, page: Page):

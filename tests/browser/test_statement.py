@@ -14,8 +14,8 @@ import raftbook
 from raftbook.security.signing import format_key
 from tests.browser.accessibility import violations
 from tests.browser.conftest import DESK, PHONE, SMALL_PHONE
-from tests.browser.test_keys import KEYS
-from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
+from tests.support.browser.keys import KEYS
+from tests.support.browser.venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]

@@ -9,28 +9,28 @@ from playwright.async_api import Locator, Page, expect
 
 import raftbook
 from tests.browser.conftest import PHONE, Pages
-from tests.browser.test_layout import on_screen
-from tests.browser.test_page import enter as enter_in_ticket
-from tests.browser.test_slips import orders_of, trade_as
-from tests.browser.test_venue import deposit, enter, fill, open_with_key, order, page, press, row, send, venue  # noqa: F401
+from tests.support.browser.trading_page import enter as enter_in_ticket
+from tests.support.browser.trading_page import on_screen
+from tests.support.browser.venue import (  # noqa: F401
+    add_funded_market,
+    add_market,
+    answer,
+    deposit,
+    enter,
+    fill,
+    open_with_key,
+    order,
+    orders_of,
+    page,
+    press,
+    row,
+    send,
+    trade_as,
+    venue,
+)
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
-
-
-def add_market(url: str, symbol: str, **terms: str) -> None:
-    enter(url, {"op": "add_instrument", "symbol": symbol, "price_decimals": 2, "quantity_decimals": 0, **terms})
-
-
-def add_funded_market(url: str, symbol: str, buyer: str, seller: str, **terms: str) -> None:
-    add_market(url, symbol, base_asset="COIN", quote_asset="USD", **terms)
-    enter(url, deposit(buyer, "1000000", symbol), deposit(seller, "100", symbol) | {"asset": "COIN"})
-
-
-async def answer(page: Page, button: str) -> None:
-    """By keyboard: a click right after the last one, and close to it, would count as a double click."""
-    await page.locator("#confirm-dialog").get_by_role("button", name=button).press("Space")
-    await expect(page.locator("#confirm-dialog")).to_be_hidden()
 
 
 async def assert_not_cut_off(panel: Locator) -> None:

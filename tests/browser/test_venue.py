@@ -1,91 +1,41 @@
 """The operator's page, and contracts on the trading page, over one node that requires keys."""
 
+# ruff: noqa: F811 (the fixtures are imported)
+
 import csv
 import re
 import time
 from typing import TYPE_CHECKING
 
 import pytest
-import pytest_asyncio
 from playwright.async_api import expect
 
 import raftbook
 from cli.display.spreadsheet import text_cell
 from raftbook.security.signing import format_key
-from tests.browser.conftest import DESK, PATIENCE_MS, PHONE
-from tests.browser.test_keys import KEYS, guarded_cluster, use_key
+from tests.browser.conftest import DESK, PHONE
+from tests.support.browser.keys import KEYS, use_key
+from tests.support.browser.venue import (  # noqa: F401 (fixtures)
+    CONTRACT,
+    TITLE,
+    deposit,
+    enter,
+    fill,
+    open_with_key,
+    order,
+    page,
+    press,
+    row,
+    send,
+    venue,
+)
 from tests.support.spreadsheet_texts import LEFT_ALONE, RUN_OR_CHANGED
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
-    from playwright.async_api import Browser, Locator, Page, Route
+    from playwright.async_api import Page, Route
 
 pytestmark = [pytest.mark.system, pytest.mark.asyncio(loop_scope="session")]
 """Without it, each test would start the browser and the node again."""
-
-TITLE = '<img src=x onerror="document.title=1"> & <b>rain</b>?'
-CONTRACT = {"op": "add_instrument", "price_decimals": 2, "quantity_decimals": 0, "quote_asset": "USD"}
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="session")
-async def venue(tmp_path_factory) -> AsyncIterator[str]:
-    async with guarded_cluster(tmp_path_factory.mktemp("venue"), 1) as cluster:
-        yield cluster.url("n1")
-
-
-def enter(url: str, *commands: dict) -> None:
-    with raftbook.connect(url, api_key=format_key(KEYS["operator"])) as client:
-        reports = [report for command in commands for report in client.submit_many([command])]
-    assert [report.get("reason") for report in reports] == [None] * len(commands)
-
-
-def deposit(account: str, amount: str, reference: str) -> dict:
-    return {"op": "deposit", "account": account, "asset": "USD", "amount": amount, "reference": reference}
-
-
-def order(account: str, side: str, quantity: str, symbol: str, price: str) -> dict:
-    return {"op": "new", "account": account, "side": side, "quantity": quantity, "symbol": symbol, "price": price}
-
-
-@pytest_asyncio.fixture(loop_scope="session")
-async def page(browser: Browser) -> AsyncIterator[Page]:
-    """Fails the test after an uncaught error, or after anything that the page's policy forbids."""
-    context = await browser.new_context(viewport={"width": DESK[0], "height": DESK[1]}, reduced_motion="reduce")
-    context.set_default_timeout(PATIENCE_MS)
-    page, complaints = await context.new_page(), []
-    page.on("pageerror", lambda error: complaints.append(str(error)))
-    page.on("console", lambda said: re.search("Policy|Trusted", said.text) and complaints.append(said.text))
-    yield page
-    await context.close()
-    assert complaints == []
-
-
-async def open_with_key(page: Page, url: str, owner: str) -> None:
-    await page.add_init_script(f"sessionStorage.setItem('raftbook.key', '{format_key(KEYS[owner])}')")
-    await page.goto(url)
-
-
-async def press(within: Page | Locator, text: str) -> None:
-    await within.get_by_role("button", name=text, exact=True).click()
-
-
-async def fill(page: Page, **fields: str) -> Locator:
-    """Fills in the open form, and returns it."""
-    form = page.locator("dialog.asking")
-    for name, value in fields.items():
-        await form.locator(f"[name={name}]").fill(value)
-    return form
-
-
-async def send(page: Page, button: str, **fields: str) -> None:
-    form = await fill(page, **fields)
-    await press(form, button)
-    await expect(form).to_have_count(0)
-
-
-def row(page: Page, key: str) -> Locator:
-    return page.locator(f'tr[data-key="{key}"]')
 
 
 async def test_the_operator_can_list_halt_end_and_settle_a_question(venue: str, page: Page):

@@ -9,8 +9,8 @@ from playwright.async_api import expect
 
 import raftbook
 from raftbook.security.signing import format_key
-from tests.browser.test_keys import use_key
-from tests.browser.test_page import enter
+from tests.support.browser.keys import use_key
+from tests.support.browser.trading_page import enter
 from tests.support.keyed_venue import ADMIN, ALICE
 from tests.support.wrong_clock import cluster_with_clock
 

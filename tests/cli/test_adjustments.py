@@ -6,7 +6,7 @@ import json
 import pytest
 
 from cli.common import confirmation
-from tests.cli.test_questions import QUESTION, terminal  # noqa: F401 (a fixture)
+from tests.support.cli.served import QUESTION, terminal  # noqa: F401 (a fixture)
 from tests.support.contracts import CONTRACTS, RACE, trade
 
 TRADED = (*CONTRACTS, RACE, *trade("RACE-ANN", "0.30", "100"), *trade("RAIN", "0.70", "10"))

@@ -16,9 +16,9 @@ from cli.main import app
 from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, Line
 from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.extras.files.orders.streams import CHUNK_BYTES, read_batches
+from tests.support.cli.match import ACME, match
 
 PROJECT_ROOT = Path(__file__).resolve().parents[2]
-ACME = "ACME,price_decimals=2,quantity_decimals=0,tick_size=0.01,lot_size=1"
 
 
 def order(client_order_id, side, price, quantity, **further):
@@ -34,17 +34,6 @@ def order(client_order_id, side, price, quantity, **further):
         "quantity": quantity,
         **further,
     }
-
-
-def match(*lines, arguments=("--instrument", ACME)):
-    """What `raftbook match` answers to these lines; a line is a command, or text or bytes as they are."""
-    encoded = [
-        line if isinstance(line, bytes) else line.encode() if isinstance(line, str) else json.dumps(line).encode()
-        for line in lines
-    ]
-    result = CliRunner().invoke(app, ["match", *arguments], input=b"".join(line + b"\n" for line in encoded))
-    assert result.exit_code == 0, result.stderr
-    return [json.loads(line) for line in result.stdout.splitlines()]
 
 
 def kinds(events):

@@ -3,7 +3,7 @@
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from tests.cli.test_own_ids import lines, match
+from tests.support.cli.own_ids import lines, match
 
 TYPES = "type,order_id,side,qty,price,tif,op\nLIMIT,2,B,1,50\nLIMIT,1,B,1,51\n"
 IDS = "#order_id,side,qty,price\n#1,B,1,50\n"

@@ -4,31 +4,16 @@ import json
 from io import BytesIO
 
 import pytest
-from typer.testing import CliRunner
 
 from cli.common.access import Access
 from cli.common.decimals import NodeDecimals
 from cli.extras.files.bulk_submission import LostAnswers, _from_pipe
 from cli.extras.files.order_file import OrderFile
-from cli.main import app
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders.reader import OrderFileReader
+from tests.support.cli.own_ids import lines, match
 
 NAMES = "op,order_id,side,quantity,price,account\n"
 TWO = "new,2,buy,1,50,ann\nnew,1,buy,1,51,ann\n"
-
-
-def match(text, *options):
-    """The prices of the bids that are left, and all output."""
-    command = ["match", "--instrument", "A,price_decimals=0,quantity_decimals=0", "--book", "-o", "json"]
-    result = CliRunner().invoke(app, [*command, *options], text)
-    bids = json.loads(result.stdout.splitlines()[-1]).get("bids", ())
-    return [int(price) for price, _ in bids], result.output
-
-
-def lines(text):
-    reader = OrderFileReader({"symbol": "A"})
-    return reader.feed(text.encode()) + reader.finish()
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from raftbook import SyncClient
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json.typed.typed_numbers import read_number
 from tests.cli.served_node import served_node
-from tests.cli.test_match import match
-from tests.extras.files.orders.test_forms import faults, read
+from tests.support.cli.match import match
+from tests.support.files.orders import faults, read
 
 BOTH = "'1,085' can mean 1085 or 1.085; write 1085 or 1.0850"
 ETH = {"symbol": "ETH", "price_decimals": 3, "quantity_decimals": 3}

@@ -9,9 +9,9 @@ from websockets.asyncio.server import serve
 import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.errors import ProblemError
-from tests.client.transport.test_refused_certificates import context_of
 from tests.client.two_nodes import PATIENCE_S
 from tests.support.certificates import make_certificates
+from tests.support.client.access import context_of
 from tests.support.silent_links import silenced
 
 

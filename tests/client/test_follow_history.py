@@ -10,7 +10,7 @@ import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.client.transport.http import HttpExchange
 from raftbook.errors import ProblemError, UnreachableError
-from tests.client.test_watch import BID, now
+from tests.support.client.watching import BID, now
 
 TRADE = [BID | {"account": "amy"}, BID | {"account": "ben", "side": "sell"}]
 

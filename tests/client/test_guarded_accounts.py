@@ -7,8 +7,7 @@ import pytest
 import raftbook
 from raftbook.client import RaftbookClient
 from raftbook.errors import ProblemError
-from tests.client.sending.test_own_account import KEY, ORDER
-from tests.client.test_access import locked_node
+from tests.support.client.access import KEY, ORDER, locked_node
 
 
 @pytest.mark.parametrize(("guard", "left"), [(True, 0), (False, 1), ("bob", 1)])

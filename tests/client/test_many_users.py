@@ -21,7 +21,7 @@ from raftbook.client.policy.outcomes import MOST_ACCOUNTS, Outcomes
 from raftbook.client.watch import Watch
 from raftbook.errors import OutcomeUnknownError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp
-from tests.client.test_watch import BID, current
+from tests.support.client.watching import BID, current
 
 MONEY = {"account": "amy", "asset": "USD", "amount": "1", "reference": "r"}
 ALL = {"amy", "ben", "cleo"}

@@ -96,7 +96,7 @@ class Link:
         self.view.stale_since = None
 
 
-class Venue:
+class TwoAddresses:
     """Two addresses of one node. The first is behind `link`."""
 
     def __init__(self) -> None:
@@ -141,7 +141,7 @@ OUTLASTED = {
 async def venue(monkeypatch, without_loop_errors):
     monkeypatch.setattr("random._urandom", random.Random(SEED).randbytes)
     monkeypatch.setattr(staleness, "SPREAD_S", 1e9)  # A stale node does not send the feed away, so the feed must leave.
-    venue = Venue()
+    venue = TwoAddresses()
     link = venue.link
     async with serve(NodeApp(link.view), link.target), serve(NodeApp(venue.second), venue.listener):
         server = await asyncio.start_server(link.relay, sock=link.listener)

@@ -18,9 +18,7 @@ from raftbook.client.policy.outcomes import Outcomes
 from raftbook.client.watch import HISTORY_WAIT_S
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp
-from tests.client.two_nodes import PATIENCE_S
-
-BID = {"op": "new", "symbol": "ACME", "side": "buy", "price": 99, "quantity": 1}
+from tests.support.client.watching import BID, current, now, trade
 
 
 @pytest.fixture
@@ -33,21 +31,6 @@ async def me(nodes):
 def exchange():
     with raftbook.in_memory("single", account="amy") as exchange:
         yield exchange
-
-
-def now() -> float:
-    return asyncio.get_running_loop().time()
-
-
-async def current(views):
-    async with asyncio.timeout(PATIENCE_S):
-        while (view := await anext(views)).is_stale:
-            pass
-    return view
-
-
-async def trade(client) -> None:
-    await client.submit_many([BID, BID | {"side": "sell", "account": "ben"}])
 
 
 def remove_history(nodes) -> None:

@@ -21,7 +21,7 @@ class Page(list):
     complete_from: int | None = None
 
 
-class Node:
+class TrimmedHistory:
     """A connection to a node whose history has the fills from `kept_from` on. `complete_from` is as in pages."""
 
     def __init__(self, kept_from=0, *others, complete_from=None):
@@ -84,33 +84,33 @@ async def test_a_watch_fetches_missed_fills_and_busts_or_fails_at_once_if_they_w
     for (start, seen, index), kept_from in product(combinations_with_replacement(range(7), 3), range(8)):
         if start < index and kept_from > seen + 1:
             with pytest.raises(ProblemError, match=f"removed its fills before log index {kept_from},") as caught:
-                await history(Node(kept_from), start, seen, index, order_id)
+                await history(TrimmedHistory(kept_from), start, seen, index, order_id)
             assert (caught.value.status, caught.value.code) == (410, "not_held")
         else:
             kept = [one for one in range(max(start + 1, kept_from), index + 1) if order_id is None or one % 2]
             expected = [one for one in kept if one > seen or one % 3 == 0]
-            assert await history(Node(kept_from), start, seen, index, order_id) == expected
+            assert await history(TrimmedHistory(kept_from), start, seen, index, order_id) == expected
     assert asyncio.get_running_loop().time() < 1
 
 
 async def test_a_watch_fetches_no_history_page_from_before_its_starting_point(pages_read):
-    await history(Node(), 5, 5, 7)
+    await history(TrimmedHistory(), 5, 5, 7)
     assert len(pages_read) == 3
 
 
 async def test_a_watch_takes_the_fills_from_another_node_that_has_them():
-    assert await history(Node(5, Node(4), Node(1)), 1, 1, 3) == [2, 3]
+    assert await history(TrimmedHistory(5, TrimmedHistory(4), TrimmedHistory(1)), 1, 1, 3) == [2, 3]
 
 
 async def test_a_watch_waits_for_an_unreachable_node_that_may_still_have_the_pruned_fills():
-    other = Node()
+    other = TrimmedHistory()
     other.is_down = True
     asyncio.get_running_loop().call_later(HISTORY_WAIT_S - 5, setattr, other, "is_down", False)
-    assert await history(Node(5, other), 1, 1, 3) == [2, 3]
+    assert await history(TrimmedHistory(5, other), 1, 1, 3) == [2, 3]
 
 
 async def test_a_node_outage_does_not_count_towards_the_timeout_for_fetching_missed_fills():
-    node, loop = Node(2, complete_from=5), asyncio.get_running_loop()
+    node, loop = TrimmedHistory(2, complete_from=5), asyncio.get_running_loop()
     loop.call_later(10, setattr, node, "is_down", True)
     loop.call_later(200, setattr, node, "is_down", False)
     with pytest.raises(ProblemError, match="lacks some fills"):

@@ -8,7 +8,7 @@ import pytest
 import raftbook
 from raftbook.client.live.account_state import AccountState, Money
 from raftbook.client.live.feed import Feed
-from tests.client.test_watch_against_reads import cut, fund
+from tests.support.client.watching import cut, fund
 
 
 @pytest.fixture

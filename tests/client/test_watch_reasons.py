@@ -10,8 +10,7 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.client.live.feed import RECONNECT_TIMEOUT_S, Feed
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
-from tests.client.test_watch import BID, current, now, trade
-from tests.client.test_watch_against_reads import INSTRUMENTS
+from tests.support.client.watching import BID, INSTRUMENTS, current, now, trade
 
 GUARD_S = 4
 

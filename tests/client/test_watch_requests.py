@@ -10,7 +10,7 @@ from raftbook.client import RaftbookClient
 from raftbook.client.live.account_state import AccountState
 from raftbook.client.policy.outcomes import Doubt
 from raftbook.errors import ProblemError
-from tests.client.test_watch import current
+from tests.support.client.watching import current
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import tomllib
 from io import BytesIO
 from typing import TYPE_CHECKING, Final
 
-from tests.deploy.machines import PACKAGES, Machine, Network, download_wheels, install_debian
+from tests.deploy.machines import PACKAGES, Machine, Switch, download_wheels, install_debian
 from tests.deploy.manual import ROOT
 from tests.support.earlier_release import LAST_RELEASE
 
@@ -80,8 +80,8 @@ class Installations:
 
         self.wheels = self._kept("wheels", [*requirements.values()], download)
 
-    def network(self) -> Network:
-        return Network(self.folder / "machines", self.wheels)
+    def network(self) -> Switch:
+        return Switch(self.folder / "machines", self.wheels)
 
     def layers(self, name: str, source: bytes, commands: str, compiled: str) -> list[Path]:
         """The disk of a machine on which `commands` have installed `source`. `compiled` is RAFTBOOK_COMPILED."""

@@ -85,7 +85,7 @@ def download_wheels(root: Path, wheels: Path) -> None:
         _remove_group(_TAG)
 
 
-class Network(ExitStack):
+class Switch(ExitStack):
     """A switch for 10.0.0.0/24 without a way out. At its end, all its machines are destroyed."""
 
     def __init__(self, folder: Path, wheels: Path) -> None:
@@ -116,7 +116,7 @@ class Network(ExitStack):
 
 
 class Machine:
-    def __init__(self, network: Network, name: str, address: str, layers: Sequence[Path], tag: str) -> None:
+    def __init__(self, network: Switch, name: str, address: str, layers: Sequence[Path], tag: str) -> None:
         self.name, self.address, self.tag = name, address, tag
         self._layers, self._wheels = layers, network.wheels
         self._folder = network.folder / tag

@@ -25,7 +25,7 @@ from tests.deploy.manual import Manual
 from tests.support.releases import RELEASED_LEVEL
 
 if TYPE_CHECKING:
-    from tests.deploy.machines import Machine, Network
+    from tests.deploy.machines import Machine, Switch
 
 FOLDER: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "raftbook" / "deploy"
 FOUNDERS: Final = ("n1", "n2", "n3")
@@ -60,7 +60,7 @@ def say(text: str) -> None:
 class Operator:
     """Has a machine of its own, the `desk`, and the machines of a cluster. New machines get the disk of `layers`."""
 
-    def __init__(self, manual: Manual, network: Network, layers: list[Path]) -> None:
+    def __init__(self, manual: Manual, network: Switch, layers: list[Path]) -> None:
         self.manual, self.network, self.layers = manual, network, layers
         self.nodes: dict[str, Machine] = {}
         self.desk = self.new_machine("desk", "10.0.0.100")

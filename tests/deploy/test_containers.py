@@ -11,9 +11,9 @@ import pytest
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.cluster.config.own_names import loopback_warning
 from raftbook.errors import ConfigError
-from tests.client.test_access import locked_node, node_tls
 from tests.deploy.image import ROOT
 from tests.support.certificates import files_of, make_certificates
+from tests.support.client.access import locked_node, node_tls
 from tests.tiers import needs_linux
 
 LINKS = ("SERVICE_HOST", "SERVICE_PORT", "SERVICE_PORT_API", "PORT", "PORT_9101_TCP", "PORT_9101_TCP_ADDR")

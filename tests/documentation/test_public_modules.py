@@ -10,7 +10,7 @@ from pkgutil import resolve_name
 import pytest
 
 from raftbook.vocabulary.commands import TABLE
-from tests.test_architecture import MODULES, ROOT
+from tests.support.sources import MODULES, ROOT
 
 PUBLIC = tomllib.loads(Path(__file__).with_name("public_names.toml").read_text())
 PUBLIC["raftbook.engine"] += " ".join(row.kind.__name__ for row in TABLE)

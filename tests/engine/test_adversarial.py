@@ -4,17 +4,13 @@ No clock: what is counted is the lines of Python that the engine and its sorted 
 every run and every machine. The attacks are those of `raftbook bench engine --adversarial`, which shows their times.
 """
 
-import sys
 from collections import Counter
 from functools import partial
-from pathlib import Path
 
 import pytest
-import sortedcontainers
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-import raftbook.engine
 from raftbook.engine import (
     Exchange,
     NewOrder,
@@ -34,8 +30,7 @@ from raftbook.extras.bench.attacks import FLAT, GROWING, INSTRUMENT, Attack, Gro
 from raftbook.extras.bench.kit.measurement import SYMBOL
 from raftbook.vocabulary.types import MAX_DECIMALS, MAX_INTEGER, MOST_PERCENT
 from tests.support.effort import tries
-
-COUNTED_FOLDERS = tuple(str(Path(package.__file__).parent) for package in (raftbook.engine, sortedcontainers))
+from tests.support.engine.work import lines_executed
 
 SIZE = 300
 LINEAR = 2.1
@@ -43,27 +38,6 @@ LINEAR = 2.1
 
 CONSTANT = 1.05
 """And so many times where nothing more happens: a logarithm's growth."""
-
-
-def lines_executed(work) -> int:
-    """How many lines `work` executes in the counted folders; a loop's line counts each time."""
-    count = 0
-
-    def trace(frame, event, _argument):
-        nonlocal count
-        if not frame.f_code.co_filename.startswith(COUNTED_FOLDERS):
-            return None
-        if event == "line":
-            count += 1
-        return trace
-
-    before = sys.gettrace()
-    sys.settrace(trace)
-    try:
-        work()
-    finally:
-        sys.settrace(before)
-    return count
 
 
 def cost_of(attack) -> int:

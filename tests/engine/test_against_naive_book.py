@@ -61,9 +61,9 @@ from tests.engine.limit_flow import OF_AN_UPGRADE, OF_LEVEL_5, OF_LIMITS
 from tests.engine.list_flow import OF_LEVEL_4
 from tests.engine.session_flow import OF_SESSIONS
 from tests.engine.side_by_side import SideBySide
-from tests.engine.test_ledger import ledger_life
 from tests.engine.venue_flow import OF_THE_VENUE
 from tests.support.effort import tries
+from tests.support.engine.ledger import ledger_life
 from tests.tiers import seeds
 
 CLOSED_ORDERS_KEPT = 3

@@ -10,21 +10,19 @@ from random import Random
 import cbor2
 import pytest
 
-from raftbook.engine import Exchange, ListType, Malformed, NewList, NewOrder, Number, OrderStatus, Reason
+from raftbook.engine import Exchange, Malformed, NewList, NewOrder, OrderStatus, Reason
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import command_from_fields, command_from_json, command_to_json
 from raftbook.vocabulary import MAX_COMMAND_BYTES, decode_command, encode_command
 from raftbook.vocabulary.command_bytes import first_level
-from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.types import MAX_INTEGER
 from tests.engine.against_naive_book import live
 from tests.engine.exchanges import listed_exchange
 from tests.engine.list_flow import ListFlow, ListMoneyFlow
 from tests.engine.script_commands import parse_command
 from tests.engine.side_by_side import SideBySide
-from tests.support.sample_orders import a_whole_tail
+from tests.support.engine.work import LIST, longest_list
 
-LIST = parse_command("a oto A id=l [buy 2 @ 1, sell trailing_percent=5]")
 ENTRY, EXIT = (
     {"side": "buy", "price": "1", "quantity": "2"},
     {"side": "sell", "order_type": "stop", "trailing_percent": "5"},
@@ -68,17 +66,6 @@ def test_an_altered_encoding_of_an_order_list_is_malformed(alteration, detail):
     fields = cbor2.loads(encode_command(LIST))
     exec(alteration, {"fields": fields, "orders": fields[6]})
     assert detail in decode_command(cbor2.dumps(fields)).detail
-
-
-def longest_list() -> NewList:
-    """Of those that JSON can say, whether their fields go together or not."""
-    number = Number(MAX_INTEGER, 18)
-    order = LIST.orders[0]._replace(symbol="s" * 24, account="a" * 36, client_order_id="c" * 64, **a_whole_tail())
-    order = order._replace(
-        **dict.fromkeys(("price", "stop_price", "display_quantity", "trailing_percent", "proceeds"), number)
-    )
-    order = order._replace(quantity=NO_QUANTITY, expire_time=MAX_INTEGER, label="l" * 64)
-    return NewList(order.symbol, order.account, "l" * 62, ListType.OTOCO, (order,) * 3, MAX_INTEGER)
 
 
 def test_the_largest_order_list_fits_the_command_size_limit():

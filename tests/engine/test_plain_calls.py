@@ -36,7 +36,7 @@ from raftbook.engine import (
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 from tests.engine.exchanges import ACME, CENT, ONE, limit
 from tests.engine.script_commands import parse_command
-from tests.engine.test_broken_trades import CONTRACT, traded
+from tests.support.engine.broken_trades import CONTRACT, traded
 
 DECIMALS = {"ACME": (2, 0), "COIN": (1, 1), "NONE": (0, 0)}
 OPENING = (

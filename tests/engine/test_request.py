@@ -14,9 +14,9 @@ from raftbook.vocabulary.commands import NO_QUANTITY
 from raftbook.vocabulary.types import NEWEST_LEVEL, VENUE_LEVEL
 from tests.engine.exchanges import ACME, limit
 from tests.support.effort import tries
+from tests.support.encoded_commands import MALFORMED, VALID_FROM_LEVEL_4, mutated
+from tests.support.encoded_commands import NEW_ORDER as ORDER
 from tests.support.strategies import commands
-from tests.test_codec import MALFORMED, VALID_FROM_LEVEL_4, mutated
-from tests.test_codec import NEW_ORDER as ORDER
 
 NUMBERS = {NewOrder: NEW_ORDER, CancelOrder: CANCEL_ORDER, ReplaceOrder: REPLACE_ORDER}
 

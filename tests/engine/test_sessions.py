@@ -15,8 +15,8 @@ from raftbook.vocabulary.snapshot_rows import ExchangeRow, SessionRow
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, MOST_SESSIONS, SessionAction, SessionType
 from tests.engine.script_sessions import parse_logged
 from tests.engine.side_by_side import SideBySide, assert_equal_sessions
-from tests.engine.test_lists import longest_list
 from tests.support.damage import damaged
+from tests.support.engine.work import longest_list
 from tests.support.sample_sessions import ONE_OF_EACH
 
 INSTRUMENT = "instrument A price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"

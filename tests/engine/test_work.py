@@ -12,7 +12,7 @@ from raftbook.engine import Entry, Exchange, Run
 from raftbook.vocabulary.commands import DivisibleEntry
 from raftbook.vocabulary.types import NEWEST_LEVEL, NO_WORK_LIMITS, WORK_LEVEL, WorkLimits
 from tests.engine.script_commands import parse_command
-from tests.engine.test_adversarial import lines_executed
+from tests.support.engine.work import lines_executed
 from tests.tiers import seeds
 
 pytestmark = pytest.mark.interpreted

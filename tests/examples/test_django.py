@@ -18,7 +18,7 @@ import pytest
 from raftbook.client import RaftbookClient
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.security.signing import format_key
-from tests.examples.test_marketplace import ADMIN, TRADE, secure_cluster
+from tests.support.examples import ADMIN, TRADE, secure_cluster
 from tests.support.waiting import until
 from tests.system.system_cluster import DEADLINE_S
 

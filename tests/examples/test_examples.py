@@ -15,32 +15,11 @@ import yaml
 
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.sandbox import Sandbox
-from tests.extras.binance.clients.environments import CLIENTS, EXAMPLES, GENERATOR, PYTHON, Client
-from tests.extras.binance.clients.isolation import environment_of_client
+from tests.extras.binance.clients.environments import CLIENTS, EXAMPLES, GENERATOR, PYTHON
 from tests.support.documented_commands import steps_of
-from tests.system.chaos.capabilities import command_in_namespaces
+from tests.support.examples import CLIENT, need, run
 
 pytestmark = pytest.mark.system
-
-CLIENT = {client.package: client for client in CLIENTS}
-
-
-def need(*clients: Client) -> None:
-    for client in clients:
-        if not client.is_installed:
-            pytest.skip(f"no {client.package} in its environment: run {client.how_to_install}")
-
-
-def run(script: str, folder: Path, *programs: Path, **variables: str) -> str:
-    """Runs a script of the shell, with our Python and the folders `programs` on PATH. Returns its output."""
-    command = command_in_namespaces(["sh", "-ec", f"ip link set lo up; {script}"])
-    if command is None:
-        pytest.skip("clients of Binance need a network of their own, so that they cannot reach the real exchange")
-    path = os.pathsep.join(map(str, (Path(sys.executable).parent, *programs, os.environ["PATH"])))
-    environment = environment_of_client(folder, PATH=path, TMPDIR=str(folder), **variables)
-    ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
-    assert ended.returncode == 0, ended.stdout + ended.stderr
-    return ended.stdout
 
 
 @pytest.mark.long

@@ -11,7 +11,7 @@ import pytest
 from gymnasium.utils.env_checker import check_env
 
 from tests.extras.binance.clients.environments import EXAMPLES
-from tests.extras.sandbox.memory.test_copies import future, used_exchange
+from tests.support.used_exchange import future, used_exchange
 
 pytestmark = pytest.mark.system
 

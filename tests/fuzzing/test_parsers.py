@@ -41,12 +41,10 @@ from raftbook.notary.receipts import balance_text, check_receipt
 from raftbook.notary.voters import Voters
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.codes import NONE
-from tests.cluster.replication.storage.test_snapshot_store import with_header
-from tests.cluster.replication.storage.test_write_ahead_log import N1, log_names, reopen, small_log
 from tests.extras.files.orders.made_workbooks import workbook, zipped
-from tests.extras.files.orders.test_fix_log import BUY, MESSAGES, log_of
-from tests.extras.files.orders.test_forms import ALICE, BOB, JSON_LINES, TABLE
-from tests.extras.files.prices.test_recording import CANDLE_FILES, TRADE_FILES
+from tests.support.cluster.storage import N1, log_names, reopen, small_log, with_header
+from tests.support.files.orders import ALICE, BOB, BUY, JSON_LINES, MESSAGES, TABLE, log_of
+from tests.support.files.prices import CANDLE_FILES, TRADE_FILES
 from tests.support.signers import CLUSTER_ID, signed, voters
 from tests.support.strategies import commands
 

@@ -74,7 +74,7 @@ class _Replaceable:
         return getattr(self._first, name)
 
 
-class Venue:
+class InstanceVenue:
     def __init__(self, folder, stack, *, is_upgraded=True, **limits):
         self._folder, self._stack = folder, stack
         self.listeners = {url_of(listener): listener for listener in (free_listener() for _ in range(3))}
@@ -147,4 +147,4 @@ async def stack():
 
 @pytest.fixture
 async def venue(tmp_path, stack):
-    return await Venue(tmp_path, stack).open()
+    return await InstanceVenue(tmp_path, stack).open()

@@ -7,14 +7,14 @@ from structlog.testing import capture_logs
 
 from raftbook.serving.service.feeds import delivery
 from raftbook.tape.records import encode_books
-from tests.instance.conftest import Venue
+from tests.instance.conftest import InstanceVenue
 
 pytestmark = pytest.mark.quick
 
 
 async def after_burst(tmp_path, stack, entries):
     """All entries come before the instance hears of the first. The nodes keep 40 events, and 10 KiB of the tape."""
-    venue = await Venue(tmp_path, stack, feed_events_kept=40).open()
+    venue = await InstanceVenue(tmp_path, stack, feed_events_kept=40).open()
     instance = await venue.instance()
     with capture_logs() as logs:
         for number in range(entries):

@@ -10,9 +10,8 @@ from structlog.testing import capture_logs
 from raftbook.instance import freshness
 from raftbook.serving.api.http import node_headers
 from raftbook.serving.api.stream.checkpoint_watch import CheckpointWatch
-from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes, record_requests  # noqa: F401 (a fixture)
-from tests.instance.test_failed_nodes import FAULTS
-from tests.instance.test_lies import assert_sound
+from tests.support.instance.lies import FORGERIES, assert_sound, forge_checkpoints, log_time_passes, record_requests  # noqa: F401 (a fixture)
+from tests.support.instance.nodes import FAULTS
 from tests.support.virtual_loop import Listener
 
 pytestmark = pytest.mark.wide

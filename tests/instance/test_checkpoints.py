@@ -1,7 +1,6 @@
 """Checkpoints come with the tape. The instance trusts them no more than those that it asks for."""
 
 import asyncio
-from collections import defaultdict
 from unittest.mock import Mock
 
 import pytest
@@ -10,49 +9,19 @@ from raftbook.client import RaftbookClient
 from raftbook.client.connection import ClusterConnection
 from raftbook.cluster.replication.network.messages import SigningQuestion
 from raftbook.errors import NoQuorumError
-from raftbook.notary.notes import Note
 from raftbook.serving.api.signed.tape import DATED_PATH, TapeHandlers
 from raftbook.serving.api.stream import session
 from raftbook.serving.api.stream.checkpoint_watch import CheckpointWatch
-from tests.instance.test_lies import assert_sound, forge_tapes
-from tests.instance.test_one_address import hide_others
+from tests.support.instance.lies import (  # noqa: F401 (fixtures)
+    FORGERIES,
+    assert_sound,
+    forge_checkpoints,
+    forge_tapes,
+    log_time_passes,
+    record_requests,
+)
+from tests.support.instance.nodes import hide_others
 from tests.support.server import connected_to
-
-
-@pytest.fixture(autouse=True)
-async def log_time_passes(monkeypatch):
-    clock = asyncio.get_running_loop().time
-    monkeypatch.setattr("time.clock_gettime_ns", lambda _: int(clock() * 1e9))
-    monkeypatch.setattr("raftbook.client.transport.silence._total_sleep_s", lambda: 0.0)
-
-
-def record_requests(venue):
-    """Returns the targets of the requests that each URL gets from now on."""
-    asked = defaultdict(list)
-
-    def recording(url, app):
-        async def serve(scope, receive, send):
-            asked[url].append(f"{scope['path']}?{scope['query_string'].decode()}")
-            await app(scope, receive, send)
-
-        return serve
-
-    venue.apps.update({url: recording(url, app) for url, app in venue.apps.items()})
-    return asked
-
-
-def forge_checkpoints(monkeypatch, node, forge):
-    """`forge` gets the node's true checkpoints so far, and returns the one to send, or None."""
-    collect, notes = CheckpointWatch._collect, []
-
-    async def forged(watch, second):
-        note = await collect(watch, second)
-        if watch._node_service is not node:
-            return note
-        notes.append(note)
-        return forge(notes)
-
-    monkeypatch.setattr(CheckpointWatch, "_collect", forged)
 
 
 @pytest.mark.wide
@@ -68,16 +37,6 @@ async def test_an_auditing_instance_sends_no_requests(venue, has_one_address):
         assert instance.auditor.folder.checkpoint.size == venue.leader.state.blocks.tree.size
     assert not asked
     assert (await assert_sound(instance, venue))["checked_trades"] == 8
-
-
-FORGERIES = {
-    "none": lambda _: None,
-    "the same": lambda notes: notes[0],
-    "delayed": lambda notes: notes[-3:][0],
-    "one signature": lambda notes: Note(notes[-1].text, notes[-1].signatures[:1] * 3),
-    "old signatures": lambda notes: Note(notes[-1].text, notes[0].signatures),
-    "nonsense": lambda _: Note("nonsense\n", ()),
-}
 
 
 @pytest.mark.wide

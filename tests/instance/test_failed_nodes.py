@@ -1,5 +1,7 @@
 """A trader with a key goes on when a node fails, in every way of sending, directly or through an instance."""
 
+# ruff: noqa: F811 (the fixtures are imported)
+
 import asyncio
 import time
 from contextlib import suppress
@@ -8,27 +10,7 @@ import pytest
 
 from raftbook.errors import OutcomeUnknownError, UnreachableError
 from tests.client.commands import new, numbered
-
-CANCEL_ALL = {"op": "cancel_all", "account": "alice"}
-FAULTS = {
-    "killed": lambda venue, url: venue.listeners[url].cut(refuse=True),
-    "hangs": lambda venue, url: venue.listeners[url].hang(),
-    "cut off": lambda venue, url: venue.nodes[url].lose_majority(),
-}
-
-
-@pytest.fixture(autouse=True)
-async def time_limits_pass(monkeypatch):
-    """Clients count log time by the clock of the virtual loop."""
-    clock = asyncio.get_running_loop().time
-    monkeypatch.setattr("time.clock_gettime_ns", lambda _: int(clock() * 1e9))
-    monkeypatch.setattr("raftbook.client.transport.silence._total_sleep_s", lambda: 0.0)
-
-
-@pytest.fixture
-def follower(venue):
-    yield (url := list(venue.nodes)[1])
-    venue.listeners[url].heal()
+from tests.support.instance.nodes import CANCEL_ALL, FAULTS, follower, time_limits_pass  # noqa: F401 (fixtures)
 
 
 @pytest.fixture(params=["directly", "through an instance"])

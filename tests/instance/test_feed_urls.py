@@ -11,9 +11,8 @@ from raftbook.errors import UnreachableError
 from raftbook.instance import tape_reader
 from raftbook.instance.venue import Venue
 from tests.client.commands import new
-from tests.instance.test_checkpoints import FORGERIES, forge_checkpoints, log_time_passes  # noqa: F401 (a fixture)
-from tests.instance.test_failed_nodes import FAULTS
-from tests.instance.test_lies import assert_sound, forge_tapes
+from tests.support.instance.lies import FORGERIES, assert_sound, forge_checkpoints, forge_tapes, log_time_passes  # noqa: F401 (a fixture)
+from tests.support.instance.nodes import FAULTS
 
 
 @pytest.fixture(autouse=True)

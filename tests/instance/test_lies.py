@@ -20,9 +20,16 @@ from raftbook.serving.server.formats.problems import LOG_INDEX_HEADER
 from raftbook.tape.blocks import Blocks, tree_of
 from raftbook.tape.records import Traded, decode_tape, encode_books
 from raftbook.vocabulary.event_bytes import encode_plain
+from tests.support.instance.lies import (
+    QUEUE,
+    answer_for_all,
+    assert_sound,
+    assert_stalled,
+    demand_nonce,
+    evidence,
+    forge_tapes,
+)
 from tests.support.keyed_venue import BOB
-
-QUEUE = ("carol sell 5 ACME @ 101 id=first", "bob sell 5 ACME @ 101 id=second")
 
 
 def jump_queue(node):
@@ -32,28 +39,6 @@ def jump_queue(node):
     book.asks.best.refresh(book.asks.best.head)
     book.asks.best.tail.hidden_quantity, book.asks.best.quantity = 0, 10
     book.recorder.is_on = True
-
-
-def forge_tapes(node, forge):
-    """The node tells its subscribers other tapes than it has."""
-    executed = node.executed
-
-    def forged(result, watermarks):
-        result.tape = result.tape and forge(result.tape)
-        executed(result, watermarks)
-
-    node.executed = forged
-
-
-async def assert_sound(instance, venue):
-    status = await instance.status()
-    assert (status["status"], status["confirmed"]["size"]) == ("confirmed", venue.leader.state.blocks.tree.size)
-    assert not (instance.path / "evidence").exists()
-    return status
-
-
-def evidence(instance, name):
-    return (instance.path / "evidence" / name).read_text()
 
 
 # One node lies.
@@ -131,42 +116,6 @@ async def test_an_unproven_claim_of_a_forked_history_does_not_stop_an_instance(v
     venue.apps.update(apps)
     await venue.trade(13)
     await assert_sound(instance, venue)
-
-
-def answer_for_all(venue, path, answer):
-    """One node stands behind all addresses, as if it had given false ones. `answer` gets and returns a text."""
-
-    def forging(app):
-        async def forged(scope, receive, send):
-            if scope["type"] != "http" or scope["path"] != path:
-                return await app(scope, receive, send)
-            messages = []
-
-            async def keep(message):
-                messages.append(message)
-
-            await app(scope, receive, keep)
-            body = answer(b"".join(message.get("body", b"") for message in messages).decode()).encode()
-            headers = [one for one in messages[0]["headers"] if one[0] != b"content-length"]
-            await send({**messages[0], "headers": [*headers, (b"content-length", b"%d" % len(body))]})
-            return await send({"type": "http.response.body", "body": body})
-
-        return forged
-
-    for url, app in venue.apps.items():
-        venue.apps[url] = forging(app)
-
-
-def demand_nonce(instance):
-    """Voids the last nonce, as a sleep of the machine does."""
-    instance.auditor._freshness._asked = None
-
-
-async def assert_stalled(instance):
-    await asyncio.sleep(25)
-    assert not instance.task.done()
-    assert instance.auditor.stale_since is not None
-    assert not (instance.path / "evidence").exists()
 
 
 @pytest.mark.parametrize("trades_between", [0, 2], ids=["the last one", "an earlier one"])

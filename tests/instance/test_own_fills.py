@@ -7,7 +7,8 @@ from structlog.testing import capture_logs
 
 from raftbook.instance import tape_reader
 from raftbook.records.feed.channels import AccountFills
-from tests.instance.conftest import Venue
+from tests.instance.conftest import InstanceVenue
+from tests.support.instance.nodes import trade
 from tests.support.keyed_venue import ADMIN
 
 pytestmark = pytest.mark.quick
@@ -15,15 +16,7 @@ pytestmark = pytest.mark.quick
 
 @pytest.fixture
 async def venue(tmp_path, stack):
-    return await Venue(tmp_path, stack, feed_events_kept=40).open()
-
-
-async def trade(venue, buyer, count):
-    """Each trade has its own message of the tape."""
-    for _ in range(count):
-        number = venue.leader.state.index
-        venue.enter(f"bob sell 1 ACME @ 100 id=s{number}", f"{buyer} buy 1 ACME @ 100 id=b{number}")
-        await asyncio.sleep(0.01)
+    return await InstanceVenue(tmp_path, stack, feed_events_kept=40).open()
 
 
 async def trade_with_late_fills(venue, count):

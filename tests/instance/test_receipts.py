@@ -11,7 +11,7 @@ from raftbook.notary.notes import Signer
 from raftbook.notary.receipts import check_receipt
 from raftbook.notary.voters import Voters
 from raftbook.serving.server.formats.slices import SMALL_READING
-from tests.instance.conftest import Venue, refusal
+from tests.instance.conftest import InstanceVenue, refusal
 from tests.support.contracts import CONTRACTS, trade
 from tests.support.keyed_venue import ADMIN
 from tests.support.money import take_back
@@ -194,7 +194,7 @@ async def test_the_receipt_check_rejects_each_kind_of_invalid_receipt(venue, cli
 
 
 async def test_receipts_and_instances_need_feature_level_5(tmp_path, stack):
-    venue = await Venue(tmp_path, stack, is_upgraded=False).open()
+    venue = await InstanceVenue(tmp_path, stack, is_upgraded=False).open()
     client = await venue.client(next(iter(venue.nodes)))
     assert await refusal(client.balance_receipt()) == (409, "feature_not_enabled")
     assert await refusal(client.get("/v1/checkpoint")) == (409, "feature_not_enabled")

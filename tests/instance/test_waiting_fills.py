@@ -8,9 +8,8 @@ from structlog.testing import capture_logs
 
 from raftbook.instance import tape_reader
 from raftbook.instance.tape_reader import Fill
-from tests.instance.test_checkpoints import log_time_passes, record_requests  # noqa: F401 (an automatic fixture)
-from tests.instance.test_lies import QUEUE, assert_sound, evidence
-from tests.instance.test_own_fills import trade
+from tests.support.instance.lies import QUEUE, assert_sound, evidence, log_time_passes, record_requests  # noqa: F401 (an automatic fixture)
+from tests.support.instance.nodes import trade
 from tests.support.keyed_venue import ADMIN
 
 pytestmark = pytest.mark.wide

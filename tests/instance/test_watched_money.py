@@ -6,9 +6,8 @@ from contextlib import aclosing
 import pytest
 
 from raftbook.client.live.account_state import Money
-from tests.client.test_watch import current
-from tests.client.test_watch_against_reads import INSTRUMENTS, Dice, assert_money_equals_reads
-from tests.instance.test_checkpoints import log_time_passes  # noqa: F401 (a fixture)
+from tests.support.client.watching import INSTRUMENTS, Dice, assert_money_equals_reads, current
+from tests.support.instance.lies import log_time_passes  # noqa: F401 (a fixture)
 from tests.support.keyed_venue import ADMIN
 
 pytestmark = pytest.mark.wide

@@ -14,7 +14,7 @@ from raftbook.serving.service import keys
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader
 from tests.support.fix_text import stamp, wire
-from tests.support.fix_venue import Venue
+from tests.support.fix_venue import FixVenue
 from tests.support.keyed_venue import ALICE, venue_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.waiting import until
@@ -59,7 +59,7 @@ async def test_a_signed_request_is_accepted_once_despite_a_wrong_node_clock(monk
 
 @CASES
 async def test_fix_sessions_keep_working_and_use_the_correct_sending_time(monkeypatch, node_count, wrong, ahead_s):
-    async with Venue(config_of(node_count)) as venue:
+    async with FixVenue(config_of(node_count)) as venue:
         running = await venue.log_on()
         set_clock(monkeypatch, venue.node, wrong, ahead_s)
         for client in (running, await venue.log_on("bob")):
@@ -74,7 +74,7 @@ async def test_fix_sessions_keep_working_and_use_the_correct_sending_time(monkey
 
 
 async def test_a_fix_logon_is_checked_against_the_nodes_current_clock(monkeypatch):
-    async with Venue(config_of(2)) as venue:
+    async with FixVenue(config_of(2)) as venue:
         client = await venue.connect()
         await until(lambda: venue.interface._connections)
         set_clock(monkeypatch, venue.node, "n1", -600)

@@ -48,7 +48,7 @@ class Client:
         return found
 
 
-class Venue:
+class FixVenue:
     def __init__(self, config=None, tls=None, *, node=None) -> None:
         self.node = node or MemoryNode(config)
         if node is None:
@@ -97,7 +97,7 @@ class Venue:
         self.node.execute(NewOrder("ACME", side.label, f"o{self.node.taken}", *terms, **more))
 
 
-class Market(Venue):
+class Market(FixVenue):
     """With the instrument COIN, which is quoted in USD, and with sessions of alice and of another account."""
 
     async def __aenter__(self):

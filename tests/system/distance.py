@@ -29,7 +29,7 @@ RETRANSMISSION_S = 0.2
 ORDER = {"op": "new", "symbol": "ACME", "account": "alice", "side": "buy", "price": "1", "quantity": "1"}
 
 
-class Network(NamedTuple):
+class Distance(NamedTuple):
     """Each way takes half of `round_trip_s`, and up to the share `jitter` of that more or less."""
 
     round_trip_s: float
@@ -44,7 +44,7 @@ class Network(NamedTuple):
 class FarLink(TcpProxy):
     """A proxy cannot lose packets. It holds the bytes back as long as TCP would need to send them again."""
 
-    def __init__(self, network: Network, chance: random.Random, **ports: int) -> None:
+    def __init__(self, network: Distance, chance: random.Random, **ports: int) -> None:
         super().__init__(**ports)
         self._network, self._chance = network, chance
 
@@ -112,7 +112,7 @@ async def term_of(cluster: SystemCluster) -> int:
         return max(status["term"] for status in (await cluster.statuses(client)).values() if status)
 
 
-async def measure(folder: Path, network: Network, *, seconds: float, failovers: int) -> Figures:
+async def measure(folder: Path, network: Distance, *, seconds: float, failovers: int) -> Figures:
     settings = {name: value for name, value in os.environ.items() if name.startswith("RAFTBOOK_RAFT_")}
     with SystemCluster(folder, proxied=True, new_proxy=partial(FarLink, network, random.Random(1))) as cluster:
         for environment in cluster.node_environments.values():
@@ -142,7 +142,7 @@ async def main() -> None:
     options = parser.parse_args()
     for round_trip_ms in options.round_trip_ms:
         for jitter, loss in ((0.0, 0.0), (0.25, 0.0), (0.25, 0.01)):
-            network = Network(round_trip_ms / 1000, jitter, loss)
+            network = Distance(round_trip_ms / 1000, jitter, loss)
             with tempfile.TemporaryDirectory(prefix="raftbook-distance-", ignore_cleanup_errors=True) as folder:
                 figures = await measure(Path(folder), network, seconds=options.seconds, failovers=options.failovers)
             print(

@@ -4,6 +4,7 @@ import pytest
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from tests.support.prepared_processes import EVERY_LOG_IS_LARGE
+from tests.support.processes.catching_up import WITNESS, start_with_a_leader_that_compacts, wait_for_base_index
 from tests.system.clients import Clients
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
@@ -11,8 +12,6 @@ from tests.system.system_cluster import DEADLINE_S
 pytestmark = pytest.mark.system
 
 COMPACTING = LimitsConfig(snapshot_entries=30, log_retain_entries=10)
-WITNESS = "n1"
-"""Keeps its whole log, so that the clients' records can be held to it."""
 
 
 async def test_a_node_restarted_with_an_empty_disk_catches_up_by_snapshot_and_votes_again(make_cluster):
@@ -72,27 +71,3 @@ async def test_all_nodes_stop_under_load_and_restart_from_their_shutdown_snapsho
                 await clients.progress()
         logs = await check_against_logs(cluster, clients)
     assert all(log.is_whole for log in logs)
-
-
-async def start_with_a_leader_that_compacts(cluster):
-    """(leader, third node): the leader is not the witness."""
-    cluster.keep_leaders()
-    leader = await cluster.start_and_elect()
-    while leader == WITNESS:
-        cluster.kill(WITNESS)
-        leader = await cluster.wait_for_leader_among("n2", "n3")
-        cluster.start(WITNESS)
-        await cluster.wait_for_role(WITNESS, "follower", "leader")
-        leader = await cluster.wait_for_leader(deadline_s=DEADLINE_S)
-    (third,) = cluster.others(WITNESS, leader)
-    return leader, third
-
-
-async def wait_for_base_index(cluster, node_id, base_index):
-    """Until the log of this node begins at `base_index` or later."""
-
-    def compacted(statuses):
-        status = statuses[node_id]
-        return (status is not None and status["base_index"] >= base_index) or None
-
-    await cluster.wait_until(compacted, deadline_s=DEADLINE_S, awaited=f"{node_id}'s log from {base_index} on")

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.system.distance import Network, measure
+from tests.system.distance import Distance, measure
 
 pytestmark = pytest.mark.system
 
 
 async def test_measured_order_latency_includes_the_simulated_network_delay(tmp_path):
-    network = Network(round_trip_s=0.04, jitter=0.25, loss=0.01)
+    network = Distance(round_trip_s=0.04, jitter=0.25, loss=0.01)
 
     figures = await measure(tmp_path, network, seconds=0.25, failovers=1)
 

@@ -18,9 +18,8 @@ from raftbook.extras.local_cluster.local_cluster import ACME
 from raftbook.serving.api.http import history
 from raftbook.vocabulary.commands import AddAsset, Deposit
 from raftbook.vocabulary.types import Number
-from tests.cli import test_follow as in_process
 from tests.cli.served_node import served_node
-from tests.cli.test_follow import FEES, PROOF, VOLUME
+from tests.support.cli.follow import BETS, FEES, PAST, PROOF, REFUND, VOLUME, adjust, follow
 from tests.support.contracts import trade
 from tests.support.database_copy import as_last_release, assert_equals_exports
 from tests.support.postgres import NEEDS_PGBOUNCER, NEEDS_POSTGRES, PASSWORD, postgres
@@ -150,15 +149,15 @@ async def test_the_follower_exits_on_a_wrong_password_or_a_table_that_it_did_not
 
 def assert_an_earlier_copy_is_converted(server):
     """The follower of the last release has passed the corrections and a refund."""
-    commands = (*in_process.PAST, *trade("ACME", "5", "1"), *in_process.BETS, in_process.REFUND)
-    with served_node(*commands, prepare=in_process.adjust) as url, opened(server) as database:
-        assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
+    commands = (*PAST, *trade("ACME", "5", "1"), *BETS, REFUND)
+    with served_node(*commands, prepare=adjust) as url, opened(server) as database:
+        assert follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         as_last_release(database)
         with opened(server) as reader, reader.transaction(), mock.patch("cli.extras.follow.copier.PATIENCE_S", -1):
             reader.execute("SELECT count(*) FROM fills")
-            waited = in_process.follow(url, server.url, "--schema", SCHEMA)
+            waited = follow(url, server.url, "--schema", SCHEMA)
         assert (waited.exit_code, "once no other program has them open" in waited.stderr) == (1, True)
-        assert in_process.follow(url, server.url, "--schema", SCHEMA).exit_code == 0
+        assert follow(url, server.url, "--schema", SCHEMA).exit_code == 0
         corrected = database.execute("SELECT trade_id FROM fills WHERE corrected ORDER BY 1").fetchall()
         assert corrected == [(2,), (2,), (8,), (8,)]
         prices = database.execute("SELECT corrected_price FROM settlements WHERE NOT refunded").fetchall()
@@ -183,7 +182,7 @@ LEFT_BY_OTHERS = (
 def test_behind_a_connection_pooler_the_follower_neither_sets_nor_needs_session_state(monkeypatch):
     """The database is in SQL_ASCII, as initdb makes it without a locale."""
     monkeypatch.setattr(history, "STRETCH_ITEMS", 3)
-    with postgres() as server, server.pooler() as pooler, served_node(*in_process.PAST) as url:
+    with postgres() as server, server.pooler() as pooler, served_node(*PAST) as url:
         with opened(server) as database:
             database.execute("CREATE DATABASE plain ENCODING SQL_ASCII LOCALE 'C' TEMPLATE template0")
         target = pooler.removesuffix("postgres") + "plain"
@@ -191,7 +190,7 @@ def test_behind_a_connection_pooler_the_follower_neither_sets_nor_needs_session_
             for schema, more in (('"Our Venue"', ("--schema", SCHEMA)), ("public", ())):
                 before = other.execute(SESSION).fetchall()
                 for _ in range(2):
-                    finished = in_process.follow(url, target, *more)
+                    finished = follow(url, target, *more)
                     assert finished.exit_code == 0, finished.stderr
                 assert other.execute(SESSION).fetchall() == before
                 other.execute("RESET ROLE")

@@ -12,12 +12,12 @@ from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.security.signing import format_key
 from raftbook.serving.process.node import EXIT_HALTED
 from tests.support.certificates import make_certificates
+from tests.support.processes.keys import FOUNDING_KEYS, MONITOR, OPERATOR
 from tests.support.sample_orders import order
 from tests.system.clients import Clients, new_order
 from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
 from tests.system.system_cluster import DEADLINE_S
-from tests.system.test_api_keys import FOUNDING_KEYS, MONITOR, OPERATOR
 
 pytestmark = pytest.mark.system
 

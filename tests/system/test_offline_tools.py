@@ -11,10 +11,10 @@ from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.cluster.offline import StoredNode
 from raftbook.errors import NotHeldError
 from raftbook.formats.json import command_to_json
+from tests.support.processes.catching_up import WITNESS, start_with_a_leader_that_compacts, wait_for_base_index
 from tests.system.clients import Clients
 from tests.system.raftbook_command import raftbook
 from tests.system.stopped_nodes import check_against_logs
-from tests.system.test_catch_up import WITNESS, start_with_a_leader_that_compacts, wait_for_base_index
 
 if TYPE_CHECKING:
     from tests.system.system_cluster import SystemCluster

@@ -23,8 +23,7 @@ from tests.cluster.offline.written_node import START_TIME, WrittenNode, write_co
 from tests.engine.script_commands import parse_command
 from tests.support.certificates import make_certificates
 from tests.support.contracts import CONTRACTS, XETRA, trade
-from tests.support.waiting import until
-from tests.system.raftbook_command import raftbook
+from tests.support.processes.commands import done, open_orders, order, run, wait_for_log
 from tests.system.system_cluster import DEADLINE_S, SMALL_RESERVE_BYTES
 
 if TYPE_CHECKING:
@@ -34,23 +33,6 @@ pytestmark = pytest.mark.system
 
 SHORT_LOG = LimitsConfig(snapshot_entries=6, log_retain_entries=2, storage_reserve_bytes=SMALL_RESERVE_BYTES)
 KEPT_OUT = "was recovered or restored as cluster"
-
-
-def order(name: str, side: str = "buy", price: str = "1.00") -> dict[str, object]:
-    fields = {"symbol": "ACME", "account": side, "client_order_id": name, "side": side, "price": price}
-    return {"op": "new", "quantity": "1", **fields}
-
-
-async def run(cluster: SystemCluster, *arguments: str, node_id: str | None = None):
-    """Runs the command, with the configuration of that node."""
-    where = () if node_id is None else ("--config", str(cluster.config_path(node_id)), "--id", node_id)
-    return await asyncio.to_thread(raftbook, *arguments, *where, "-o", "json", folder=cluster.folder)
-
-
-async def done(cluster: SystemCluster, *arguments: str, node_id: str | None = None):
-    result = await run(cluster, *arguments, node_id=node_id)
-    assert result.returncode == 0, result.stderr
-    return json.loads(result.stdout)
 
 
 async def backed_up(cluster: SystemCluster) -> tuple[str, dict]:
@@ -69,16 +51,6 @@ async def backed_up(cluster: SystemCluster) -> tuple[str, dict]:
     made = await done(cluster, "backup", folder, node_id="n3")
     assert (made["compared_with"], made["is_up_to_date"]) == (["n1", "n2"], True)
     return folder, made
-
-
-async def open_orders(url: str, **options) -> list[str]:
-    async with RaftbookClient(url, **options) as client:
-        return [found["client_order_id"] for found in await client.orders(account="buy", consistency="linearizable")]
-
-
-async def wait_for_log(cluster: SystemCluster, node_id: str, words: str) -> None:
-    log = cluster.log_path(node_id)
-    await until(lambda: words in log.read_text(), f"{words!r} in the log of {node_id}", deadline_s=DEADLINE_S)
 
 
 async def start_for_practice(cluster: SystemCluster, restored: dict) -> str:

@@ -13,8 +13,8 @@ from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.engine import Entry, Exchange, NewList, Run
 from tests.engine.exit_flow import ExitFlow
 from tests.support.earlier_release import LAST_RELEASE, install_earlier_release
+from tests.support.processes.upgrade import UpgradedCluster
 from tests.system.system_cluster import DEADLINE_S
-from tests.system.test_rolling_upgrade import UpgradedCluster
 
 pytestmark = pytest.mark.long
 

@@ -28,7 +28,7 @@ THREE_DAYS_AGO = "import time; now = time.time_ns; time.time_ns = lambda: now() 
 on_one_and_three = pytest.mark.parametrize("venue", [1, 3], indirect=True)
 
 
-class Venue(LocalCluster):
+class FillingCluster(LocalCluster):
     trade_count = 0
 
     async def call(self, node_id, path, body=None):
@@ -117,7 +117,7 @@ class Venue(LocalCluster):
 @pytest.fixture
 def venue(request, tmp_path):
     limits = LimitsConfig(storage_reserve_bytes=RESERVE_BYTES)
-    with ExitStack() as mounts, Venue(tmp_path, node_count=request.param, limits=limits) as venue:
+    with ExitStack() as mounts, FillingCluster(tmp_path, node_count=request.param, limits=limits) as venue:
         for node_id in venue.node_ids:
             mounts.enter_context(small_file_system(venue.data_folder(node_id), 160 << 20))
         yield venue

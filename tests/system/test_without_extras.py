@@ -9,9 +9,9 @@ import sys
 import pytest
 
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
+from tests.support.sources import EXTRAS, MODULES, ROOT, within
 from tests.system.raftbook_command import environment
 from tests.system.system_cluster import DEADLINE_S
-from tests.test_architecture import EXTRAS, MODULES, ROOT, within
 
 pytestmark = pytest.mark.system
 

@@ -8,7 +8,7 @@ from raftbook.errors import SnapshotError
 from raftbook.state_machine import StateMachine
 from raftbook.tape.blocks import HASHES_KEPT, TREES_KEPT, Blocks, Tree, split_hashes
 from raftbook.vocabulary import decode_snapshot, encode_snapshot
-from tests.tape.venue import SECOND, Venue
+from tests.tape.venue import SECOND, TapedVenue
 
 
 def tree_hash(leaves):
@@ -59,9 +59,9 @@ def test_only_the_latest_trees_and_hashes_are_kept_and_they_survive_a_snapshot()
 
 
 def test_a_node_restored_in_the_middle_of_a_block_computes_the_same_blocks():
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("alice buy 1 ACME @ 5 id=a", after_s=1)
-    other = Venue(StateMachine.from_snapshot(venue.machine.to_snapshot()))
+    other = TapedVenue(StateMachine.from_snapshot(venue.machine.to_snapshot()))
     for one in (venue, other):
         one.enter("bob sell 1 ACME @ 5 id=b")
         one.enter("tick", after_s=1)
@@ -70,7 +70,7 @@ def test_a_node_restored_in_the_middle_of_a_block_computes_the_same_blocks():
 
 
 def test_nodes_with_different_tapes_have_different_digests_once_the_block_is_sealed():
-    honest, other = Venue(), Venue()
+    honest, other = TapedVenue(), TapedVenue()
     other.machine.blocks.chain = bytes(32)
     for venue in (honest, other):
         venue.enter("tick", after_s=1)
@@ -79,7 +79,7 @@ def test_nodes_with_different_tapes_have_different_digests_once_the_block_is_sea
 
 @pytest.mark.parametrize(("place", "value"), [(0, 1), (1, b"x" * 32), (2, 7), (3, b""), (4, b"short"), (5, None)])
 def test_a_snapshot_with_impossible_blocks_is_refused(place, value):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("alice buy 1 ACME @ 5 id=a", after_s=1)
     fields = decode_snapshot(venue.machine.to_snapshot())
     fields[-1][place] = value

@@ -8,20 +8,9 @@ from raftbook.engine import Number
 from raftbook.errors import TapeBreachError
 from raftbook.tape.mirror import Mirror
 from raftbook.tape.records import Copied, decode_books, decode_tape, encode_books, encode_live_books
-from raftbook.vocabulary.event_bytes import decode_event, decode_trade, encode_event, encode_plain
-from tests.engine.test_broken_trades import correction, trade_at
-from tests.tape.test_mirror import changed, refusal
-from tests.tape.venue import Venue
-
-
-def trade(venue, *prices):
-    return venue.enter(*(order for price in prices for order in trade_at(price, price)))
-
-
-def take_back(venue, trade_id, **changes):
-    exchange = venue.machine.exchange
-    trades = [*map(decode_trade, exchange.books["ACME"].trades)]
-    return venue.enter(correction(exchange, trades, trade_id - 1)._replace(**changes))
+from raftbook.vocabulary.event_bytes import decode_event, encode_event, encode_plain
+from tests.support.tapes import changed, refusal, take_back, trade
+from tests.tape.venue import TapedVenue
 
 
 def follow(mirror, *results):
@@ -43,7 +32,7 @@ def follow(mirror, *results):
     ],
 )
 def test_a_forged_trade_bust_raises_a_breach_error(lie, breach):
-    venue = Venue()
+    venue = TapedVenue()
     mirror = venue.mirror()
     follow(mirror, venue.enter("level 7"), trade(venue, 11, 12), take_back(venue, 2), trade(venue, 13, 14))
     result = take_back(venue, 4)
@@ -54,7 +43,7 @@ def test_a_forged_trade_bust_raises_a_breach_error(lie, breach):
 
 
 def test_a_mirror_accepts_a_trade_bust_after_an_earlier_correction_that_was_not_on_the_tape():
-    venue = Venue()
+    venue = TapedVenue()
     early = venue.mirror()
     of_level_6 = dict.fromkeys(("previous_trade_id", "previous_price", "latest_trade_id", "latest_price"))
     follow(early, venue.enter("level 6"), trade(venue, 11, 12, 13, 14), take_back(venue, 2, **of_level_6))
@@ -67,7 +56,7 @@ def test_a_mirror_accepts_a_trade_bust_after_an_earlier_correction_that_was_not_
 
 
 def test_a_bust_in_an_ended_book_is_applied_whether_or_not_the_mirror_has_the_book():
-    venue = Venue()
+    venue = TapedVenue()
     exchange = venue.machine.exchange
     venue.enter("level 7")
     trade(venue, 11, 12)
@@ -92,7 +81,7 @@ def test_a_bust_in_an_ended_book_is_applied_whether_or_not_the_mirror_has_the_bo
     ],
 )
 def test_a_mirror_checks_a_bust_against_trades_from_its_initial_snapshot(lie, breach):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("level 7")
     trade(venue, 11, 12, 13)
     mirror, honest, result = venue.mirror(), venue.mirror(), take_back(venue, 3)
@@ -105,7 +94,7 @@ def test_a_mirror_checks_a_bust_against_trades_from_its_initial_snapshot(lie, br
 
 @pytest.mark.parametrize("price", [0, 2**63 - 1])
 def test_a_mirror_accepts_any_price_in_the_bust_of_a_trade_that_it_does_not_store(price):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("level 7")
     trade(venue, 11, 12)
     books = decode_books(encode_books(venue.machine.exchange))
@@ -118,7 +107,7 @@ def test_a_mirror_accepts_any_price_in_the_bust_of_a_trade_that_it_does_not_stor
 
 
 def test_a_bust_is_refused_if_its_trade_id_falls_between_two_known_trades():
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("level 7")
     trade(venue, 11, 12, 13)
     books = decode_books(encode_books(venue.machine.exchange))
@@ -131,7 +120,7 @@ def test_a_bust_is_refused_if_its_trade_id_falls_between_two_known_trades():
     ("lie", "breach"), [({"price": 9}, "with other terms"), ({"last_price": 9}, "the last price of ACME")]
 )
 def test_a_mirror_refuses_a_false_bust_of_a_trade_in_the_same_entry(lie, breach):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("level 7")
     mirror, (*trades, _) = venue.mirror(), decode_tape(trade(venue, 11, 12).tape)
     copied, sequence = decode_tape(take_back(venue, 2).tape)
@@ -139,7 +128,7 @@ def test_a_mirror_refuses_a_false_bust_of_a_trade_in_the_same_entry(lie, breach)
 
 
 def test_a_mirror_accepts_a_last_price_that_implies_an_unpublished_earlier_bust():
-    venue = Venue()
+    venue = TapedVenue()
     mirror = venue.mirror()
     follow(mirror, venue.enter("level 7"), trade(venue, 11, 12, 13), take_back(venue, 1))
     copied, sequence = decode_tape(take_back(venue, 2).tape)
@@ -148,7 +137,7 @@ def test_a_mirror_accepts_a_last_price_that_implies_an_unpublished_earlier_bust(
 
 
 def test_a_bust_of_the_newest_trade_brings_back_the_price_before_it():
-    venue = Venue()
+    venue = TapedVenue()
     mirror = venue.mirror()
     follow(mirror, venue.enter("level 7"), trade(venue, 11), take_back(venue, 1))
     follow(mirror, trade(venue, 12, 13), take_back(venue, 3))

@@ -17,14 +17,14 @@ from raftbook.tape.records import (
     size_of_books,
 )
 from raftbook.vocabulary.event_bytes import encode_plain
-from tests.tape.test_mirror import changed, life, refusal
-from tests.tape.venue import FUNDS, Venue, traded_contract
+from tests.support.tapes import changed, life, refusal
+from tests.tape.venue import FUNDS, TapedVenue, traded_contract
 from tests.tiers import seeds
 
 
 def aged(level=7):
     """Of its three books, the one in the middle has ended. It still has holders."""
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter(f"level {level}", *FUNDS, *traded_contract("OLD"), "status OLD ended", *traded_contract("NEW"))
     return venue, venue.machine.exchange
 
@@ -96,7 +96,7 @@ def test_a_mirror_accepts_only_valid_sequence_and_settlement_records_for_a_dropp
 
 @pytest.mark.parametrize("line", ["status OLD trading", "limits OLD max_quantity=5", "bob buy 1 OLD @ 0.10 id=x"])
 def test_a_record_that_reopens_or_changes_an_ended_book_is_a_breach(line):
-    (venue, exchange), unended = aged(), Venue()
+    (venue, exchange), unended = aged(), TapedVenue()
     unended.enter("level 7", *FUNDS, *traded_contract("OLD"), "status OLD trading")
     entry = unended.enter(line)
     for mirror in (venue.mirror(), live_mirror(exchange)):

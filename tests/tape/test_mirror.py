@@ -7,7 +7,7 @@ import pytest
 from msgspec import Raw
 from msgspec.structs import replace
 
-from raftbook.engine import RaiseLevel, Side
+from raftbook.engine import Side
 from raftbook.errors import TapeBreachError, TapeError, UnreadableTapeError
 from raftbook.records.feed import Feed, MarketChannel
 from raftbook.records.feed.channels import MARKET_CHANNELS
@@ -24,16 +24,15 @@ from raftbook.tape.records import (
     encode_books,
     encode_live_books,
 )
-from raftbook.vocabulary.event_bytes import decode_event, decode_plain, encode_event, encode_plain
+from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.types import MAX_DECIMALS
-from tests.engine.determinism import raw_entry
-from tests.engine.venue_flow import VenueFlow
-from tests.tape.venue import ACME, FUNDS, Venue, traded_contract
+from tests.support.tapes import changed, life, refusal
+from tests.tape.venue import ACME, FUNDS, TapedVenue, traded_contract
 from tests.tiers import seeds
 
 
 def test_the_tape_contains_only_public_book_data():
-    venue = Venue()
+    venue = TapedVenue()
     result = venue.enter(
         "alice sell 50 ACME @ 101 display=10 id=iceberg",
         "bob sell 5 ACME @ 101 id=b",
@@ -60,13 +59,13 @@ def test_the_tape_contains_only_public_book_data():
 
 
 def test_an_entry_has_no_tape_if_it_is_private_or_below_level_5():
-    assert Venue().enter("asset USD decimals=2", "alice deposits 9 USD ref=r").tape == b""
-    assert Venue(StateMachine()).enter("level 4", ACME, "alice buy 1 ACME @ 5 id=a").tape == b""
+    assert TapedVenue().enter("asset USD decimals=2", "alice deposits 9 USD ref=r").tape == b""
+    assert TapedVenue(StateMachine()).enter("level 4", ACME, "alice buy 1 ACME @ 5 id=a").tape == b""
 
 
 def test_the_tape_does_not_depend_on_account_names_or_client_order_ids():
     def tape(one, other):
-        result = Venue().enter(
+        result = TapedVenue().enter(
             "asset USD decimals=2",
             "instrument RAIN price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1 quote=USD floor=0 cap=1",
             f"{one} deposits 9 USD ref={one}",
@@ -81,17 +80,6 @@ def test_the_tape_does_not_depend_on_account_names_or_client_order_ids():
 
     assert [type(record) for record in decode_tape(tape("alice", "bob"))].count(Traded) == 2
     assert tape("alice", "bob") == tape("somebody-else", "z")
-
-
-def life(seed, entries, level=5):
-    """A state machine after each of its entries, with the result. It has schedules and contracts."""
-    flow, machine = VenueFlow(Random(seed), level), StateMachine()
-    now, sequence, commands = flow.first_moment, 1, (RaiseLevel(level), *flow.begin())
-    for index in range(1, entries + 1):
-        yield machine, machine.apply(index, raw_entry(now, sequence, commands))
-        sequence += len(commands)
-        now = flow.next_time(machine.exchange)
-        commands = flow.next_commands(now, machine.exchange)
 
 
 def messages(feed, positions, symbols):
@@ -140,7 +128,7 @@ FAIR = Traded(0, 7, 0, 1, 101, 5, maker_order_id=1, taker_order_id=5, taker_side
     ],
 )
 def test_a_mirror_detects_records_that_break_the_matching_rules(record, breach):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter(*BOOK)
     venue.mirror().apply(9, 0, encode_plain([FAIR, Sequence(0, 7)]))
     with pytest.raises(TapeBreachError, match=f"in entry 9, .*{breach}"):
@@ -156,7 +144,7 @@ def test_a_mirror_detects_records_that_break_the_matching_rules(record, breach):
     ],
 )
 def test_a_mirror_checks_priority_and_limit_prices_in_an_uncross(forge, breach):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("status ACME auction", *BOOK, "e buy 5 ACME @ 101 id=5")
     mirror, result = venue.mirror(), venue.enter("status ACME trading")
     trade, *others = decode_tape(result.tape)
@@ -167,7 +155,7 @@ def test_a_mirror_checks_priority_and_limit_prices_in_an_uncross(forge, breach):
 @pytest.mark.parametrize("tape", [b"\xc1", b"\x91\x91\x09", b"\x91\x92\x04\x01", b"\x91\x92\x04\x93\x0d\x01\x01"])
 def test_an_unknown_or_garbled_tape_is_unreadable_rather_than_a_breach(tape):
     with pytest.raises(UnreadableTapeError):
-        Venue().mirror().apply(9, 0, tape)
+        TapedVenue().mirror().apply(9, 0, tape)
 
 
 def damaged(raw, numbers):
@@ -195,17 +183,6 @@ def test_corrupt_books_and_tapes_raise_only_tape_errors(seed):
         books = (encode_live_books if seed % 2 else encode_books)(machine.exchange)
 
 
-def refusal(mirror, *records):
-    """The text of the breach that these records are."""
-    with pytest.raises(TapeBreachError) as caught:
-        mirror.apply(9, 0, encode_plain(records))
-    return str(caught.value).removeprefix("in entry 9, ")
-
-
-def changed(copied, **fields):
-    return Copied(Raw(encode_event(replace(decode_event(bytes(copied.event)), **fields))))
-
-
 @pytest.mark.parametrize(
     ("record", "breach"),
     [
@@ -222,19 +199,19 @@ def changed(copied, **fields):
     ],
 )
 def test_a_breach_error_describes_the_violated_rule(record, breach):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter(*BOOK)
     assert refusal(venue.mirror(), record) == breach
 
 
 def test_a_price_level_cannot_overflow():
     orders = [Added(0, order_id, Side.BUY, 1, 2**62, 2**62) for order_id in (1, 2)]
-    assert refusal(Venue().mirror(), *orders) == "order 2 is in the book already, or is too large"
+    assert refusal(TapedVenue().mirror(), *orders) == "order 2 is in the book already, or is too large"
 
 
 @pytest.mark.parametrize("fields", [{"quantity": 6}, {"price": 102}])
 def test_an_uncross_trade_beyond_the_quantity_or_limit_of_an_order_is_a_breach(fields):
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("status ACME auction", *BOOK, "e buy 5 ACME @ 101 id=5")
     mirror, (trade, *_) = venue.mirror(), decode_tape(venue.enter("status ACME trading").tape)
     assert refusal(mirror, replace(trade, **fields)).endswith(" does not accept the price or quantity of trade 1")
@@ -249,7 +226,7 @@ def test_an_uncross_trade_beyond_the_quantity_or_limit_of_an_order_is_a_breach(f
     ],
 )
 def test_books_with_an_impossible_instrument_are_refused(fields, breach):
-    books = decode_books(encode_books(Venue().machine.exchange))
+    books = decode_books(encode_books(TapedVenue().machine.exchange))
     instrument = books.books[0].instrument._replace(symbol="OTHER", price_decimals=MAX_DECIMALS)
     books.books.append(replace(books.books[0], instrument=instrument))
     Mirror(encode_plain(books), 0, 0)
@@ -259,13 +236,13 @@ def test_books_with_an_impossible_instrument_are_refused(fields, breach):
 
 
 def test_an_event_for_an_unknown_book_is_a_breach():
-    venue = Venue()
+    venue = TapedVenue()
     mirror, (event, _) = venue.mirror(), decode_tape(venue.enter("status ACME halted").tape)
     assert refusal(mirror, changed(event, symbol="OTHER")) == "an event names a book that does not exist, or has ended"
 
 
 def test_the_error_names_which_part_of_the_tape_is_unreadable():
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter(*BOOK, "e buy 1 ACME @ 101 id=5")
     trade = Copied(Raw(venue.machine.exchange.books["ACME"].trades[0]))
     for tape, text in (
@@ -280,7 +257,7 @@ def test_the_error_names_which_part_of_the_tape_is_unreadable():
 
 
 def test_a_mirror_matches_the_venue_whether_it_started_early_or_late():
-    venue = Venue()
+    venue = TapedVenue()
     mirror, exchange = venue.mirror(), venue.machine.exchange
     for line in (
         *(*FUNDS, *traded_contract("RAIN"), "fees RAIN maker=0.1 taker=0.2", "status RAIN ended", "settle RAIN 1"),
@@ -298,20 +275,20 @@ def test_a_mirror_matches_the_venue_whether_it_started_early_or_late():
     [({"sequence": 0}, "the sequence of a book goes back"), ({"timestamp": -1}, "a time is out of range")],
 )
 def test_the_first_event_of_a_book_needs_a_sequence_and_a_time(fields, breach):
-    venue = Venue()
+    venue = TapedVenue()
     mirror, (event, _) = venue.mirror(), decode_tape(venue.enter(ACME.replace("ACME", "OTHER")).tape)
     assert refusal(mirror, changed(event, **fields)) == breach
 
 
 def test_the_trades_of_one_order_in_an_uncross_cannot_overflow():
-    venue = Venue()
+    venue = TapedVenue()
     venue.enter("status ACME auction", *BOOK)
     first = replace(FAIR, price=2**62, quantity=1, auction=True)
     assert refusal(venue.mirror(), first, replace(first, trade_id=2, sequence=9)) == "a trade is too large"
 
 
 def test_an_event_may_have_the_maximum_64_bit_sequence_and_timestamp():
-    venue, highest = Venue(), 2**63 - 1
+    venue, highest = TapedVenue(), 2**63 - 1
     mirror, (event, _) = venue.mirror(), decode_tape(venue.enter("status ACME halted").tape)
     event = changed(event, log_index=9, sequence=highest, timestamp=highest)
     mirror.apply(9, 0, encode_plain([event, Sequence(0, highest)]))

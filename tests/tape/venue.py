@@ -20,7 +20,7 @@ def traded_contract(symbol: str) -> tuple[str, ...]:
     )
 
 
-class Venue:
+class TapedVenue:
     def __init__(self, machine: StateMachine | None = None) -> None:
         self.machine = machine or StateMachine()
         if machine is None:

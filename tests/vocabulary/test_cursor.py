@@ -11,7 +11,7 @@ from raftbook.vocabulary import cbor, event_bytes
 from raftbook.vocabulary.codes import NONE
 from raftbook.vocabulary.event_bytes import add_fields, encode_plain
 from raftbook.vocabulary.readers.cursor import Cursor
-from tests.test_architecture import MODULES, imports_of, nodes_of, within
+from tests.support.sources import MODULES, imports_of, nodes_of, within
 
 NUMBERS = st.tuples(st.integers(-(2**63), 2**64 - 1), st.integers(0, 18))
 FIELDS = st.none() | st.booleans() | st.integers(0, 2**63 - 1) | st.text(max_size=300) | NUMBERS

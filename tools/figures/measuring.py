@@ -69,7 +69,7 @@ async def _distance(bench: Bench) -> list[Measurement]:
     measured: list[Measurement] = []
     how = f"{bench.seconds / 2:g} s of orders at each place, and {bench.runs} failovers"
     for round_trip_ms, faults in product(distance.ROUND_TRIPS_MS, ((), (0.25, 0.01))):
-        network, folder = distance.Network(round_trip_ms / 1000, *faults), bench.folder / str(len(measured))
+        network, folder = distance.Distance(round_trip_ms / 1000, *faults), bench.folder / str(len(measured))
         bench.announce(str(network))
         found = await distance.measure(folder, network, seconds=bench.seconds / 2, failovers=bench.runs)
         measured.append(Measurement(str(network), how, found.summary()))

@@ -1,28 +1,16 @@
 """Feeds and local books: across the death of a node, over a server that lies, and to their end."""
 
 import asyncio
-import json
-from contextlib import asynccontextmanager
 
 import pytest
-from websockets.asyncio.server import serve as serve_websocket
 
 from raftbook.client import LiveBook, RaftbookClient
 from raftbook.client.live import feed as feed_module
 from raftbook.errors import ProblemError, UnreachableError
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S
+from tests.support.client.feeds import said, scripted, sequences, snapshot, taken
 from tests.support.sample_orders import sell
-
-
-async def taken(feed, count):
-    """The next messages of the feed."""
-    async with asyncio.timeout(PATIENCE_S):
-        return [await anext(feed) for _ in range(count)]
-
-
-def sequences(messages):
-    return [message["sequence"] for message in messages]
 
 
 @pytest.mark.parametrize("encoding", ["json", "cbor"])
@@ -158,39 +146,6 @@ async def test_a_feed_fails_after_its_reconnect_timeout(client, nodes):
 
 
 # ---------------------------------------------------------------- a server that lies
-
-
-@asynccontextmanager
-async def scripted(*answers):
-    """A server that answers each `subscribe` with the next of `answers`, and pings as any node does; yields (URL, the
-    subscriptions that it got).
-    """
-    subscriptions = []
-    waiting = iter(answers)
-
-    async def handle(connection):
-        async for frame in connection:
-            if json.loads(frame)["op"] == "ping":
-                await connection.send(frame.replace('"op":"ping"', '"type":"pong"'))
-                continue
-            subscriptions.append(json.loads(frame))
-            for message in next(waiting):
-                if isinstance(message, int):
-                    await connection.close(message)
-                else:
-                    await connection.send(json.dumps(message))
-
-    async with serve_websocket(handle, "127.0.0.1", 0) as server:
-        host, port = server.sockets[0].getsockname()[:2]
-        yield f"http://{host}:{port}", subscriptions
-
-
-def said(kind, sequence, **fields):
-    return {"channel": "book", "type": kind, "symbol": "ACME", "sequence": sequence, **fields}
-
-
-def snapshot(sequence, *bids):
-    return said("snapshot", sequence, bids=[list(bid) for bid in bids], asks=[])
 
 
 async def test_after_a_gap_a_feed_begins_again_with_a_snapshot():

@@ -9,7 +9,7 @@ from raftbook.serving.service.exchange_service import CommandChannel
 from raftbook.serving.service.feeds.delivery import Delivery
 from raftbook.serving.service.on_node import NodeChannel
 from tests.client.commands import new, numbered
-from tests.client.live.test_feeds import said, scripted, snapshot
+from tests.support.client.feeds import said, scripted, snapshot
 from tests.support.sample_orders import ACME
 from tests.support.silent_links import silenced
 from tests.support.slow_link import slow_link

@@ -13,8 +13,8 @@ from raftbook.errors import ConfigError, ProblemError
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.service.feeds import staleness
 from tests.client.commands import new, numbered
-from tests.client.live.test_feeds import said, scripted, sequences, snapshot, taken
 from tests.client.two_nodes import NodeView, two_nodes
+from tests.support.client.feeds import said, scripted, sequences, snapshot, taken
 from tests.support.sample_orders import ACME, sell
 from tests.support.server import free_listener, serve, url_of
 from tests.support.silent_links import silenced

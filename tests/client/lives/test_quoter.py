@@ -8,7 +8,7 @@ import pytest
 from raftbook.client import RaftbookClient
 from tests.client.lives.faults import Fault
 from tests.client.lives.quoter import LifeWithQuoter
-from tests.client.lives.test_lives import kinds_of_violations
+from tests.support.client.violations import kinds_of_violations
 from tests.support.quoting import GUARD_S
 
 pytestmark = pytest.mark.campaign

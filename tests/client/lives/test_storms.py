@@ -5,8 +5,8 @@ import pytest
 from raftbook.client.policy.failover_policy import FailoverPolicy
 from tests.client.lives.participant import PARTS
 from tests.client.lives.storm import Storm
-from tests.client.lives.test_lives import kinds_of_violations
 from tests.client.lives.troubles import plan_of
+from tests.support.client.violations import kinds_of_violations
 
 pytestmark = pytest.mark.campaign
 

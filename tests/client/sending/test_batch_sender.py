@@ -10,7 +10,7 @@ from raftbook.client.sending.sender import MARGIN_NS
 from raftbook.client.values.arguments import Forwarded
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp
-from tests.client.sending.test_sender import (
+from tests.support.client.sender import (
     AT_ADMISSION,
     BUSY,
     DOWN,

@@ -31,8 +31,8 @@ from tests.client.scripted_nodes import (
     pending,
     problem,
 )
-from tests.client.test_endings import Connection
 from tests.support.bare_session import bare_session
+from tests.support.client.endings import Connection
 
 pytestmark = pytest.mark.usefixtures("without_loop_errors")
 
@@ -66,7 +66,7 @@ class Socket(Connection):
         return [message["client_order_id"] for message in self.sent]
 
 
-class Venue(ScriptedNodes):
+class ScriptedSessions(ScriptedNodes):
     def session(self, **options) -> Session:
         self.sockets, self.doubts, self.reports, self.refusal = [], [], [], None
         streams = Streams(self.http, self.nodes, "json", lambda: asyncio.sleep(0))
@@ -84,7 +84,7 @@ class Venue(ScriptedNodes):
 
 
 async def test_a_session_adds_a_deadline_to_each_command():
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         answers = [session.send(new("a")), session.send(new("b"), wait_s=0.5), session.send(REPLACE, wait_s=9)]
         for number in (1, 2, 3):
             await venue.sockets[0].answer(number, report := accepted(timestamp=2 * START_NS))
@@ -100,7 +100,7 @@ async def test_a_session_adds_a_deadline_to_each_command():
 
 
 async def test_a_command_canceled_before_sending_is_dropped_and_blocks_no_other():
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         await moment()
         session.send(new("a")).cancel()
         session.send(new("b"))
@@ -109,7 +109,7 @@ async def test_a_command_canceled_before_sending_is_dropped_and_blocks_no_other(
 
 
 async def test_a_canceled_command_stays_in_doubt_and_is_not_sent_again():
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         answer = session.send(new("a"))
         await moment()
         answer.cancel()
@@ -119,7 +119,7 @@ async def test_a_canceled_command_stays_in_doubt_and_is_not_sent_again():
 
 
 async def test_calls_queued_behind_max_outstanding_keep_their_order_and_timeouts():
-    async with (venue := Venue(urls=[N1])).session(max_outstanding=1) as session:
+    async with (venue := ScriptedSessions(urls=[N1])).session(max_outstanding=1) as session:
         orders = [*numbered(2), new("bad", price=object()), *numbered(3, 2)]
         calls = [asyncio.create_task(session.submit(order, wait_s=1)) for order in orders]
         await moment()
@@ -150,7 +150,7 @@ async def test_calls_queued_behind_max_outstanding_keep_their_order_and_timeouts
 async def test_a_session_fails_over_from_a_silent_node_only_if_another_node_is_ready(
     has_stamps, command, ready, account, left_at
 ):
-    async with (venue := Venue(has_stamps=has_stamps)).session(cancel_on_disconnect=account) as session:
+    async with (venue := ScriptedSessions(has_stamps=has_stamps)).session(cancel_on_disconnect=account) as session:
         venue.ready = ready
         await asyncio.sleep(1.01)
         with pytest.raises(OutcomeUnknownError, match=r"\(no answer in time\)"):
@@ -166,7 +166,7 @@ async def test_a_session_fails_over_from_a_silent_node_only_if_another_node_is_r
 @pytest.mark.parametrize("has_stamps", [False, True])
 @pytest.mark.parametrize("outcomes", [[accepted()] * 2, [problem(400)] * 2, [accepted(), problem(400)]])
 async def test_a_session_stays_with_a_slow_node_that_keeps_answering(has_stamps, outcomes):
-    async with (venue := Venue(has_stamps=has_stamps)).session() as session:
+    async with (venue := ScriptedSessions(has_stamps=has_stamps)).session() as session:
         answers = asyncio.gather(*(session.send(order, wait_s=60) for order in numbered(8)), return_exceptions=True)
         for number in range(1, 9, 2):
             await asyncio.sleep(3)
@@ -177,7 +177,7 @@ async def test_a_session_stays_with_a_slow_node_that_keeps_answering(has_stamps,
 
 
 async def test_a_session_sends_no_further_command_to_a_stalled_node():
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         first = session.send(REPLACE, wait_s=2)
         await asyncio.sleep(1.5)
         session.send(new("a"))
@@ -198,7 +198,7 @@ async def test_a_session_sends_no_further_command_to_a_stalled_node():
     ],
 )
 async def test_after_a_node_failure_a_session_resends_an_order_but_not_a_replace(message, reason):
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         replacing, ordering = session.send(REPLACE), session.send(new("a"))
         await venue.sockets[0].say(message)
         with pytest.raises(OutcomeUnknownError, match=rf"\({N1} did not answer \({reason}\)\)"):
@@ -210,7 +210,7 @@ async def test_after_a_node_failure_a_session_resends_an_order_but_not_a_replace
 
 
 async def test_a_session_backs_off_only_after_all_nodes_have_refused():
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         for number in (1, 2):
             session.send(new("a"))
             are_connected = []
@@ -226,7 +226,7 @@ async def test_a_session_backs_off_only_after_all_nodes_have_refused():
     ("is_crowded", "command_at", "earliest", "latest"), [(False, 20, 0, 0.1), (True, 20, 5, 10.1), (True, 2, 2, 2.1)]
 )
 async def test_an_idle_session_lets_a_crowd_reconnect_first(is_crowded, command_at, earliest, latest):
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         venue.http.crowded |= {N1} if is_crowded else set()
         await venue.sockets[0].say(StreamEndedError("gone"))
         await asyncio.sleep(command_at)
@@ -239,7 +239,7 @@ async def test_an_idle_session_lets_a_crowd_reconnect_first(is_crowded, command_
 
 @pytest.mark.parametrize("is_closed_first", [True, False])
 async def test_closing_the_client_ends_a_session_that_waits_for_a_crowd(is_closed_first):
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         venue.http.crowded.add(N1)
         if is_closed_first:
             await venue.http.aclose()
@@ -252,7 +252,7 @@ async def test_closing_the_client_ends_a_session_that_waits_for_a_crowd(is_close
 
 
 async def test_a_session_that_must_cancel_its_orders_waits_for_no_crowd():
-    venue = Venue()
+    venue = ScriptedSessions()
     session = venue.session(cancel_on_disconnect="alice")
     opening = asyncio.create_task(session.__aenter__())
     await moment()
@@ -273,7 +273,7 @@ async def test_an_ended_session_leaves_sent_commands_in_doubt_and_refuses_new_co
         "fault": (ValueError("odd"), "odd"),
         "loop": (None, "the event loop of this session has ended"),
     }[end]
-    session = await (venue := Venue()).session().__aenter__()
+    session = await (venue := ScriptedSessions()).session().__aenter__()
     answer, venue.refusal = session.send(new("a")), refusal
     await venue.sockets[0].say(StreamEndedError("gone"))
     if end == "loop":
@@ -287,7 +287,7 @@ async def test_an_ended_session_leaves_sent_commands_in_doubt_and_refuses_new_co
 
 
 async def test_a_command_fails_with_421_at_a_node_of_another_cluster():
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         answer = session.send(new("a"))
         await venue.sockets[0].answer(1, problem(421))
     assert answer.exception().status == 421
@@ -304,7 +304,7 @@ async def test_a_command_fails_with_421_at_a_node_of_another_cluster():
 async def test_a_rate_limited_forwarded_command_fails_with_429_unless_it_may_have_executed(
     is_forwarded, was_taken, kind, text
 ):
-    async with (venue := Venue()).session() as session:
+    async with (venue := ScriptedSessions()).session() as session:
         answer = session.send(Forwarded(new("a"), None) if is_forwarded else new("a"), wait_s=1)
         if was_taken:
             await venue.sockets[0].answer(1, pending())
@@ -315,7 +315,7 @@ async def test_a_rate_limited_forwarded_command_fails_with_429_unless_it_may_hav
 
 @pytest.mark.parametrize(("first", "wait_s"), [([accepted()], 6), (HANGS, 0.5)])
 async def test_a_resent_command_returns_the_report_of_its_first_attempt(first, wait_s):
-    async with (venue := Venue(first)).session() as session:
+    async with (venue := ScriptedSessions(first)).session() as session:
         answer = session.send(new("a"), wait_s=wait_s)
         await venue.sockets[0].answer(1, pending())
         await venue.sockets[1].answer(1, duplicate())
@@ -323,7 +323,7 @@ async def test_a_resent_command_returns_the_report_of_its_first_attempt(first, w
 
 
 async def test_a_received_report_is_kept_when_a_session_exits_with_an_exception():
-    session = await (venue := Venue(HANGS)).session().__aenter__()
+    session = await (venue := ScriptedSessions(HANGS)).session().__aenter__()
     reported = session.send(new("a"))
     await venue.sockets[0].answer(1, pending())
     sent = session.send(new("b"))
@@ -337,7 +337,7 @@ async def test_a_received_report_is_kept_when_a_session_exits_with_an_exception(
 
 @pytest.mark.parametrize("is_answered", [True, False])
 async def test_after_a_blocked_loop_a_session_reads_answers_before_timing_out(is_answered):
-    async with (venue := Venue(urls=[N1])).session() as session:
+    async with (venue := ScriptedSessions(urls=[N1])).session() as session:
         answer = session.send(new("a"), wait_s=1)
         await moment()
         asyncio.get_running_loop().stand_still(2)
@@ -349,7 +349,7 @@ async def test_after_a_blocked_loop_a_session_reads_answers_before_timing_out(is
 class TestSessionConnectedToAnInstance:
     @pytest.fixture
     async def venue(self):
-        (venue := Venue(urls=[N1], has_stamps=True)).nodes.learn([])
+        (venue := ScriptedSessions(urls=[N1], has_stamps=True)).nodes.learn([])
         return venue
 
     @pytest.mark.parametrize("outcome", [pending(), problem(503), problem(504, "outcome_unknown")])
@@ -389,7 +389,7 @@ class TestCancelOnDisconnect:
         monkeypatch.setattr(Socket, "accepts_guard", False)
 
     async def test_each_connection_sends_orders_only_after_cancel_on_disconnect_is_confirmed(self):
-        async with (venue := Venue([accepted()])).session(cancel_on_disconnect="alice") as session:
+        async with (venue := ScriptedSessions([accepted()])).session(cancel_on_disconnect="alice") as session:
             session.send(new("a"))
             for end in (StreamEndedError("gone"), {"request_id": 1, "report": accepted()}):
                 await (socket := venue.sockets[-1]).say({"type": "of_a_later_release"})
@@ -400,7 +400,7 @@ class TestCancelOnDisconnect:
         assert (session.reconnections, [asked.commands[0]["op"] for asked in venue.asked]) == (1, ["cancel_all"])
 
     async def test_a_session_sends_no_order_until_its_cancel_after_a_reconnect_has_run(self):
-        venue = Venue(problem(503), problem(503), [accepted()])
+        venue = ScriptedSessions(problem(503), problem(503), [accepted()])
         async with venue.session(cancel_on_disconnect="alice") as session:
             await venue.sockets[0].say(GUARDED)
             await venue.sockets[0].say(StreamEndedError("gone"))
@@ -424,7 +424,7 @@ class TestCancelOnDisconnect:
     async def test_cancel_on_disconnect_is_requested_again_after_a_transient_failure(
         self, message, is_instance, guards
     ):
-        (venue := Venue()).nodes.is_instance = is_instance
+        (venue := ScriptedSessions()).nodes.is_instance = is_instance
         async with venue.session(cancel_on_disconnect="alice") as session:
             answer = session.send(new("a"))
             await venue.sockets[0].say(message)
@@ -435,14 +435,14 @@ class TestCancelOnDisconnect:
         assert answer.result() == accepted()
 
     async def test_a_forbidden_cancel_on_disconnect_ends_the_session_before_any_order(self):
-        async with (venue := Venue()).session(cancel_on_disconnect="alice") as session:
+        async with (venue := ScriptedSessions()).session(cancel_on_disconnect="alice") as session:
             answer = session.send(new("a"))
             await venue.sockets[0].say({"type": "error", "code": "forbidden"})
         assert (answer.exception().code, session.has_ended, venue.sockets[0].sent) == ("forbidden", True, [GUARD])
 
     @pytest.mark.parametrize(("ready", "left_at"), [({N2}, [1]), ({N1, N2}, [3.5]), (None, [])])
     async def test_a_session_fails_over_if_its_cancel_on_disconnect_request_gets_no_answer(self, ready, left_at):
-        venue = Venue(urls=[N1, N2] if ready else [N1])
+        venue = ScriptedSessions(urls=[N1, N2] if ready else [N1])
         venue.ready, venue.nodes.is_instance = ready, not ready
         async with venue.session(cancel_on_disconnect="alice") as session:
             with pytest.raises(UnreachableError, match="has not answered cancel_on_disconnect"):
@@ -453,7 +453,7 @@ class TestCancelOnDisconnect:
         ("account", "closes", "count"), [("alice", False, 1), ("alice", True, 0), (None, False, 0)]
     )
     async def test_a_session_with_cancel_on_disconnect_warns_when_it_reconnects(self, account, closes, count, caplog):
-        async with (venue := Venue()).session(cancel_on_disconnect=account):
+        async with (venue := ScriptedSessions()).session(cancel_on_disconnect=account):
             await venue.sockets[0].say(GUARDED)
             if closes:
                 await venue.http.aclose()
@@ -464,7 +464,7 @@ class TestCancelOnDisconnect:
 class TestWaitingForPendingCommands:
     @pytest.mark.parametrize("account", [None, "alice"])
     async def test_a_session_sends_nothing_until_commands_pending_at_another_node_execute(self, account):
-        (venue := Venue(*[[pending()]] * 4, [accepted()])).leave_pending(url=N2)
+        (venue := ScriptedSessions(*[[pending()]] * 4, [accepted()])).leave_pending(url=N2)
         async with venue.session(cancel_on_disconnect=account) as session:
             text = "in time: earlier commands of this client are still pending at another node$"
             with pytest.raises(UnreachableError, match=text):
@@ -478,14 +478,14 @@ class TestWaitingForPendingCommands:
         ("answer", "account", "left_at"), [(problem(503), None, 1), (HANGS, None, 1.3), (HANGS, "a", 5)]
     )
     async def test_a_session_fails_over_if_polling_for_pending_commands_fails(self, answer, account, left_at):
-        (venue := Venue(answer)).leave_pending(url=N2)
+        (venue := ScriptedSessions(answer)).leave_pending(url=N2)
         venue.ready = {N2}
         async with venue.session(cancel_on_disconnect=account):
             await asyncio.sleep(6)
         assert [(one.url, one.opened_at) for one in venue.sockets] == [(N1, 0), (N2, left_at)]
 
     async def test_a_forbidden_lookup_of_pending_commands_fails_the_session(self):
-        (venue := Venue(problem(403))).leave_pending(url=N2)
+        (venue := ScriptedSessions(problem(403))).leave_pending(url=N2)
         async with venue.session() as session:
             with pytest.raises(ProblemError, match="says no"):
                 await session.submit(new("a"))
@@ -493,7 +493,10 @@ class TestWaitingForPendingCommands:
 
 class TestWebSocketOrderEntry:
     async def test_binary_and_json_requests_both_carry_the_timeout_and_the_stamp(self):
-        connection, raw = OrderConnection(socket := Socket(), Venue().http, print, print), order_bytes(new("a"))
+        connection, raw = (
+            OrderConnection(socket := Socket(), ScriptedSessions().http, print, print),
+            order_bytes(new("a")),
+        )
         connection.add(1, "a", 1.2341, raw, STAMP)
         connection.add(2, "b", 1.2341, {}, STAMP)
         await connection.write()
@@ -505,7 +508,9 @@ class TestWebSocketOrderEntry:
     async def test_unrelated_websocket_messages_do_not_complete_a_waiting_command(self):
         others = [{"request_id": 1}, {"request_id": 1, "report": {}}, {"request_id": 9, "type": "error"}, {}]
         socket, answers = Connection(*others, {"request_id": [1]}, {**problem(401), "type": "error"}), {}
-        (connection := OrderConnection(socket, Venue().http, answers.__setitem__, print)).add(1, "a", 1, {}, None)
+        (connection := OrderConnection(socket, ScriptedSessions().http, answers.__setitem__, print)).add(
+            1, "a", 1, {}, None
+        )
         with pytest.raises(ProblemError, match="says no"):
             await connection.run()
         assert not answers
@@ -517,7 +522,7 @@ class TestWebSocketOrderEntry:
             raise StreamEndedError("gone")
 
         (socket := Socket()).send = fail
-        connection = OrderConnection(socket, Venue().http, print, print)
+        connection = OrderConnection(socket, ScriptedSessions().http, print, print)
         for number in (1, 2):
             connection.add(number, "a", 1, {}, None)
         await connection.write()
@@ -557,7 +562,7 @@ class TestWebSocketOrderEntry:
 
     async def test_the_silence_counts_only_while_commands_wait_and_a_pending_report_does_not_end_it(self):
         silences = []
-        connection = OrderConnection(socket := Socket(), Venue().http, lambda *_: None, silences.append)
+        connection = OrderConnection(socket := Socket(), ScriptedSessions().http, lambda *_: None, silences.append)
         running = asyncio.create_task(connection.run())
         await asyncio.sleep(0.6)
         for number in (1, 2, 3):

@@ -15,11 +15,8 @@ from raftbook.errors import ConfigError, InvalidCommandError, InvalidKeyError, U
 from raftbook.security.signing import format_key
 from raftbook.vocabulary.commands import RevokeKey
 from raftbook.vocabulary.types import Role
-from tests.client.test_access import ALICE, locked_node
 from tests.support.api_keys import creation_of, key_of
-
-ORDER = {"op": "new", "symbol": "ACME", "side": "buy", "price": "1", "quantity": "1"}
-KEY = format_key(ALICE)
+from tests.support.client.access import ALICE, KEY, ORDER, locked_node
 
 
 @pytest.fixture

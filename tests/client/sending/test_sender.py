@@ -1,65 +1,30 @@
 """The sender's decisions, without a network. The simulator runs it against whole clusters."""
 
-from itertools import count
 from math import inf
 
 import pytest
 
-from raftbook.client.policy.failures import HeldUpError, LostAnswerError
-from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.batch_sender import HELD_UP_S, MAX_RENEWALS, BatchSender, CallSettings, Mode
+from raftbook.client.policy.failures import HeldUpError
+from raftbook.client.sending.batch_sender import HELD_UP_S, MAX_RENEWALS, Mode
 from raftbook.client.sending.outgoing import Outgoing, failure_of
-from raftbook.client.sending.sender import MARGIN_NS, UNSTAMPED_S, Context, Numbering, Sender
+from raftbook.client.sending.sender import MARGIN_NS, UNSTAMPED_S, Sender
 from raftbook.client.values.arguments import Forwarded
-from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
+from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import MAX_NUMBER, Stamp
-
-NEW = {"op": "new", "client_order_id": "a1"}
-REPLACE = {"op": "replace", "client_order_id": "a1"}
-LOST = LostAnswerError("it broke")
-DOWN = UnreachableError("it is down")
-BUSY = ProblemError(429, "busy", "later", retry_after_s=1)
-NO_STAMP = ProblemError(409, "stamp_refused", "too many senders")
-
-
-def report(word, sequence=1):
-    status = word if word in ("accepted", "pending") else "skipped"
-    place = {"origin": "n1.1", "origin_sequence": sequence, "log_index": None if word == "pending" else 7}
-    return {"status": status, "reason": word, "events": [], **place}
-
-
-def stamps(commands):
-    """The number and `after` of each."""
-    return [command.stamp and command.stamp[1:3] for command in commands]
-
-
-class World:
-    def __init__(self, urls="abc"):
-        self.now, self.has_stamps, self.numbering, self.nodes = 0.0, True, Numbering(count(1).__next__), Nodes([*urls])
-        self.context = Context(self.nodes, lambda: self.now, lambda: int(self.now * 1e9), lambda _: self.has_stamps)
-
-    def session(self, *documents):
-        sender = Sender(self.context, self.numbering, lambda _: None)
-        for document in documents:
-            sender.add(Outgoing(document), 6)
-        return sender
-
-    def call(self, *documents, mode=Mode.CALL, batch=100):
-        self.sender = BatchSender(self.context, self.numbering, CallSettings(mode, batch, 6, 10, 10))
-        self.sender.extend(commands := [*map(Outgoing, documents)])
-        return commands
-
-    def step(self, answer):
-        """Answers the next request with an error, or with one report for each word. Returns what was asked."""
-        self.now += self.sender.pause_s or 0
-        request = self.sender.next_post() or self.sender.next_follow()
-        asked = request.url, "follow" if request.follows else stamps(request.commands)
-        if isinstance(answer, str):
-            self.now += request.wait_s * ("pending" in answer)
-            answer = [report(word, sequence) for sequence, word in enumerate(answer.split(), 1)]
-        self.sender.heard(request, answer)
-        return asked
+from tests.support.client.sender import (
+    AT_ADMISSION,
+    BUSY,
+    DOWN,
+    FORBIDDEN,
+    LOST,
+    NEW,
+    NO_STAMP,
+    REPLACE,
+    World,
+    report,
+    stamps,
+)
 
 
 @pytest.fixture
@@ -345,8 +310,6 @@ def test_a_command_completes_once_despite_later_answers(world):
 
 
 FINAL = ProblemError(400, "malformed", "no", members={"is_final": True})
-FORBIDDEN = ProblemError(403, "forbidden", "no")
-AT_ADMISSION = {"status": "rejected", "detail": "no", "log_index": None, "events": []}
 OF_ANOTHER = report("accepted") | {"order": {"client_order_id": "a2"}}
 FORWARDED = Forwarded(NEW, Stamp(9, 1, 0, 0))
 

@@ -11,7 +11,7 @@ from raftbook.errors import ProblemError
 from raftbook.security.signing import LOG_TIME_HEADER, NODE_HEADER, format_key
 from raftbook.vocabulary.commands import Tick
 from tests.client.commands import new
-from tests.client.test_access import ALICE, STRANGER, locked_node
+from tests.support.client.access import ALICE, STRANGER, locked_node
 
 S = 1_000_000_000
 

@@ -7,7 +7,7 @@ import pytest
 from raftbook.client.policy import nodes
 from tests.client.commands import new
 from tests.instance.conftest import stack, venue  # noqa: F401 (fixtures)
-from tests.instance.test_one_address import hide_others
+from tests.support.instance.nodes import hide_others
 from tests.support.server import free_listener, serve, url_of
 
 pytestmark = pytest.mark.wide

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.quick
 ROUND_TRIP_S = 0.15
 
 
-class Venue:
+class NodesWithAliases:
     """Each node has a second address, which the cluster does not know. It notes requests, and takes `delays_s`."""
 
     def __init__(self, cluster, opened):
@@ -67,7 +67,7 @@ class Venue:
 async def venue():
     async with signing_cluster() as cluster, AsyncExitStack() as opened:
         cluster.leader.execute(ACME)
-        venue = Venue(cluster, opened)
+        venue = NodesWithAliases(cluster, opened)
         for node_id, node in cluster.nodes.items():
             await venue.listen(node_id, node)
         yield venue

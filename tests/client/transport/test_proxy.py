@@ -14,8 +14,8 @@ from raftbook.security.redaction import redacted
 from raftbook.security.signing import format_key
 from raftbook.security.tls import NodeTls
 from tests.client.commands import new
-from tests.client.test_access import ALICE, first_of, locked_node
 from tests.support.certificates import files_of, make_certificates
+from tests.support.client.access import ALICE, first_of, locked_node
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.real_loop

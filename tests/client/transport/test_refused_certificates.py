@@ -11,6 +11,7 @@ from raftbook.client.policy.reasons import reason_of
 from raftbook.errors import UnreachableError
 from raftbook.security.tls import client_context
 from tests.support.certificates import expire, make_certificates
+from tests.support.client.access import context_of
 from tests.support.raw_http import serving
 from tests.support.sample_orders import ACME
 
@@ -27,16 +28,6 @@ def folder(tmp_path_factory):
     ours.renew("early", hosts=None, now=now + timedelta(days=20), days=10)
     ours.renew("moved", hosts=["10.0.0.7"], now=now, days=10)
     return path
-
-
-def context_of(folder, certificate, *, wants_certificates=False):
-    """What a node serves with. It starts with none of these faults, but they may come about while it runs."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(folder / f"{certificate}.pem", folder / f"{certificate}.key")
-    context.load_verify_locations(folder / "ours/ca.pem")
-    if wants_certificates:
-        context.verify_mode = ssl.CERT_REQUIRED
-    return context
 
 
 async def reasons_at(tls, *, scheme="https", host="127.0.0.1", **options):

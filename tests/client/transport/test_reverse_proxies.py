@@ -15,7 +15,7 @@ from raftbook.client.transport.stream_connection import open_connection
 from raftbook.errors import OutcomeUnknownError, ProblemError, RaftbookError, UnreachableError
 from raftbook.security.signing import NODE_HEADER, format_key
 from tests.client.scripted_nodes import N1, N2, ScriptedNodes, accepted, problem
-from tests.client.test_access import ALICE
+from tests.support.client.access import ALICE
 
 CANCEL_ALL = {"op": "cancel_all", "account": "alice"}
 PAGES = [

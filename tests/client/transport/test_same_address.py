@@ -7,7 +7,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from tests.client.commands import new, numbered
-from tests.client.test_watch import current
+from tests.support.client.watching import current
 from tests.support.waiting import until
 
 ROUNDS = 3

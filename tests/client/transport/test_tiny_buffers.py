@@ -7,8 +7,8 @@ from contextlib import aclosing
 import pytest
 
 from raftbook.client import RaftbookClient
-from tests.client.test_watch import BID
 from tests.client.two_nodes import two_nodes
+from tests.support.client.watching import BID
 from tests.support.sample_orders import ACME
 from tests.tiers import seeds
 

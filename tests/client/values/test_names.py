@@ -16,7 +16,7 @@ from tests.support.waiting import until
 GOOD, DEAD = "127.0.0.1", "127.0.0.9"
 
 
-class Network:
+class Resolver:
     """Every name has `addresses` after `delay_s`. Packets to DEAD are lost."""
 
     def __init__(self):
@@ -39,7 +39,7 @@ class Network:
 
 @pytest.mark.parametrize(("delay_s", "addresses"), [(15, [GOOD]), (0, [DEAD] * 20 + [GOOD])], ids=["slow", "dead"])
 async def test_http_and_websocket_connect_despite_slow_dns_or_dead_addresses(delay_s, addresses):
-    network = Network()
+    network = Resolver()
     network.delay_s, network.addresses = delay_s, addresses
     async with serving() as (_, (_, port)), RaftbookClient(f"http://localhost:{port}") as client:
         node = client.at(client.url)
@@ -59,7 +59,7 @@ async def test_http_and_websocket_connect_despite_slow_dns_or_dead_addresses(del
     ],
 )
 async def test_a_connection_error_names_the_step_that_failed(delay_s, addresses, reason):
-    network = Network()
+    network = Resolver()
     network.delay_s, network.addresses = delay_s, addresses
     with network.loop.new_listener() as silent:
         async with RaftbookClient(f"https://n1.test:{silent.getsockname()[1]}") as client:
@@ -69,7 +69,7 @@ async def test_a_connection_error_names_the_step_that_failed(delay_s, addresses,
 
 
 async def test_a_slow_dns_lookup_is_shared_and_its_result_cached():
-    network, dialler = Network(), Dialler()
+    network, dialler = Resolver(), Dialler()
     network.addresses = [DEAD]
     with network.loop.new_listener() as listener:
         port = listener.getsockname()[1]
@@ -84,7 +84,7 @@ async def test_a_slow_dns_lookup_is_shared_and_its_result_cached():
 
 @pytest.mark.parametrize("delay_s", [0, 1000], ids=["fails", "is silent"])
 async def test_nodes_connect_after_slow_dns_and_reconnect_when_dns_is_down(delay_s):
-    network = Network()
+    network = Resolver()
     network.delay_s = 5
     listeners = {node_id: network.loop.new_listener() for node_id in ("n1", "n2")}
     nodes = [

@@ -8,7 +8,7 @@ from raftbook.cluster.config.cluster_file import dumps, parse_config
 from raftbook.cluster.config.shared_settings import shared_settings
 from raftbook.errors import ConfigError
 from raftbook.vocabulary.commands import SetAccountLimits
-from tests.cluster.config.test_config_keys import parse
+from tests.support.cluster.config_keys import parse
 from tests.support.memory_node import MemoryNode, make_config
 
 KEYS_REQUIRED = "[security]\nrequire_keys = true"

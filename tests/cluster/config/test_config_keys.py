@@ -11,29 +11,13 @@ from raftbook.errors import ConfigError
 from raftbook.vocabulary import decode_command
 from raftbook.vocabulary.commands import AddInstrument, CreateKey
 from raftbook.vocabulary.types import Role
+from tests.support.cluster.config_keys import parse
 
 if TYPE_CHECKING:
-    from raftbook.cluster.config.cluster import Config
+    pass
 
 PUBLIC_KEY = "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
 OTHER_PUBLIC_KEY = "21qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"
-CLUSTER = """
-[cluster]
-name = "tiny"
-[[nodes]]
-id = "n1"
-peer_address = "127.0.0.1:7101"
-api_address = "127.0.0.1:8101"
-[[instruments]]
-symbol = "ACME"
-price_decimals = 2
-tick_size = "0.01"
-lot_size = "1"
-"""
-
-
-def parse(*tables: str) -> Config:
-    return parse_config(CLUSTER + "\n".join(tables), file="tiny.toml", environ={})
 
 
 def table(**changes: str) -> str:

@@ -7,7 +7,7 @@ from raftbook.cluster.member.gossip import DELTA_ITEMS, DELTAS_AT_ONCE, REPEAT_A
 from raftbook.vocabulary import RawRun
 
 
-class Node:
+class Gossiper:
     def __init__(self, *peers: str) -> None:
         self.intake = Intake("a", IntakeLimits(max_items=10**6, account_max_items=10**6))
         self.gossip = Gossip(self.intake)
@@ -32,8 +32,8 @@ class Node:
 
 
 @pytest.fixture
-def node() -> Node:
-    return Node("b", "c")
+def node() -> Gossiper:
+    return Gossiper("b", "c")
 
 
 def test_submissions_are_sent_to_the_leader_immediately_and_only_once(node):

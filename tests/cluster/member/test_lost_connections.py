@@ -6,8 +6,8 @@ from raftbook.cluster.member.lost_connections import SILENT_REPORTS
 from raftbook.cluster.member.member import REPORT_S
 from raftbook.vocabulary.commands import SessionLogon
 from raftbook.vocabulary.types import SessionType
-from tests.cluster.member.test_removed_nodes import running_cluster
-from tests.extras.simulator.test_full_disks import fill
+from tests.support.cluster.simulated import fill
+from tests.support.cluster.voters import running_cluster
 
 SILENT_S = SILENT_REPORTS * REPORT_S
 

@@ -10,9 +10,8 @@ from raftbook.errors import StorageFullError
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings, add_node, founders_of
 from raftbook.vocabulary import encode_command
-from tests.cluster.member.test_expiry import ACME, SECOND_NS, order
-from tests.cluster.member.test_waiting_orders import enter, resting
-from tests.extras.simulator.test_full_disks import empty, fill, hears_that_full
+from tests.support.cluster.lone_member import ACME, SECOND_NS, enter, order, resting
+from tests.support.cluster.simulated import empty, fill, hears_that_full
 
 SEED = 1
 OUTAGE_S = 6.0

@@ -1,7 +1,7 @@
 """Orders that come while the leader's disk is busy share an entry."""
 
-from tests.cluster.member.test_expiry import make_node as make_node  # noqa: PLC0414 (pytest finds the fixture by its name)
-from tests.cluster.member.test_expiry import order
+from tests.support.cluster.lone_member import make_node as make_node  # noqa: PLC0414 (pytest finds the fixture by its name)
+from tests.support.cluster.lone_member import order
 
 
 def test_orders_that_arrive_during_an_fsync_share_the_next_entry(make_node):

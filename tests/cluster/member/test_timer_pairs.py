@@ -37,7 +37,7 @@ from raftbook.vocabulary.types import (
     TimeInForce,
     TradingStatus,
 )
-from tests.cluster.member.test_expiry import ACME, SECOND_NS, START_NS, Alone, order
+from tests.support.cluster.lone_member import ACME, SECOND_NS, START_NS, Alone, order
 
 MINUTE_NS = 60 * SECOND_NS
 DUE_NS = START_NS + CORRECTABLE_NS + SESSIONS_KEPT_NS + 10 * MINUTE_NS

@@ -22,17 +22,13 @@ from raftbook.extras.simulator.world import invariants
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
-from raftbook.vocabulary.commands import AddNode, PromoteNode, RaiseLevel, RemoveNode, Tick
+from raftbook.vocabulary.commands import PromoteNode, RaiseLevel, RemoveNode, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL
-from tests.extras.simulator.test_full_disks import empty, fill, hears_that_full
+from tests.support.cluster.simulated import empty, fill, hears_that_full
+from tests.support.cluster.voters import add, enter
 
 if TYPE_CHECKING:
     from raftbook.extras.simulator.world.node import SimulatedNode
-    from raftbook.vocabulary.commands import Command
-
-
-def add(node_id: str, *, is_voter: bool = False) -> AddNode:
-    return AddNode(node_id, f"{node_id}:7101", f"{node_id}:8101", is_voter=is_voter)
 
 
 def make_cluster(seed: int = 1, member_count: int = 3, level: int = 2) -> SimulatedCluster:
@@ -40,11 +36,6 @@ def make_cluster(seed: int = 1, member_count: int = 3, level: int = 2) -> Simula
     nodes = [add(f"n{number}", is_voter=True) for number in range(1, member_count + 1)]
     commands = tuple(encode_command(command) for command in (RaiseLevel(level), *nodes))
     return SimulatedCluster(seed=seed, settings=ClusterSettings(member_count=member_count, founding_commands=commands))
-
-
-def enter(cluster: SimulatedCluster, *commands: Command) -> None:
-    leader = cluster.wait_for_leader()
-    leader.run(lambda: leader.enter(commands))
 
 
 def wait_for_voters(cluster: SimulatedCluster, *voters: str, timeout_s: float = 5.0) -> None:

@@ -8,21 +8,13 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
-from tests.cluster.member.test_expiry import ACME, SECOND_NS, order
-from tests.extras.simulator.test_full_disks import fill
+from tests.support.cluster.lone_member import ACME, SECOND_NS, enter, order, resting
+from tests.support.cluster.simulated import fill
 
 
 def make_cluster(**raft):
     settings = ClusterSettings(founding_commands=(encode_command(ACME),), raft=RaftSettings(**raft))
     return SimulatedCluster(seed=1, settings=settings)
-
-
-def enter(node, name):
-    node.run(lambda: node.enter([order(name)]))
-
-
-def resting(node):
-    return [one.client_order_id for one in sorted(node.state.exchange.orders(), key=lambda one: one.order_id)]
 
 
 def test_a_pending_order_is_not_placed_after_a_long_loss_of_quorum():

@@ -8,7 +8,7 @@ START_NS = 1_800_000_000_000_000_000
 SECOND_NS = 1_000_000_000
 
 
-class Node:
+class Reviewed:
     """One that is reviewed four times a second; `says` is what it has heard of the leader by then."""
 
     def __init__(self):
@@ -29,13 +29,13 @@ class Node:
 
 @pytest.fixture
 def node():
-    node = Node()
+    node = Reviewed()
     node.live(10, lambda now: Confirmation(now, 100))
     return node
 
 
 def test_a_starting_node_is_stale_until_it_reaches_the_commit_index():
-    node = Node()
+    node = Reviewed()
     node.live(5, lambda now: Confirmation(now, 100), applied_index=40)
     assert node.stale_since_s == -3600
     node.live(0.25, lambda now: Confirmation(now, 100))

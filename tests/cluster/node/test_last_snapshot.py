@@ -11,47 +11,13 @@ from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, AppendEntries, Hello, NodeReport
 from raftbook.cluster.replication.storage.storage_space import StorageFigures
 from raftbook.errors import NotHeldError, StateDivergedError
-from raftbook.vocabulary.types import Side
-from tests.cluster.node.test_service import ORDER, make_service
+from tests.support.cluster.service import TRADE, after_a_trade, leave, left_in, make_service, take_for_large
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from raftbook.cluster.node.service import NodeService
 
 pytestmark = [pytest.mark.quick, pytest.mark.real_loop]
-
-NO_SNAPSHOT = "the node leaves no snapshot, so its next start takes longer"
-TRADE = [ORDER, ORDER._replace(account="bob", side=Side.SELL)]
-
-
-def take_for_large(service: NodeService) -> None:
-    policy = service._member.snapshots
-    policy._settings = policy._settings._replace(stop_snapshot_log_bytes=0)
-
-
-async def after_a_trade(folder: Path, **limits: int) -> tuple[NodeService, list[BaseException]]:
-    service, _peers, failures = make_service(folder, 1, **limits)
-    service.start()
-    await service.submissions.submit(TRADE, wait_s=60)
-    await until(lambda: any(node.signing_key for node in service.state.exchange.nodes.values()))
-    take_for_large(service)
-    return service, failures
-
-
-async def leave(service: NodeService, *, timeout_s: float = 60, is_urgent=lambda: False) -> str | None:
-    """Stops the node. Returns why it has left no snapshot."""
-    with capture_logs() as logs:
-        assert await service.leave_snapshot(timeout_s=timeout_s, is_urgent=is_urgent)
-    await service.stop()
-    reason = next((line["reason"] for line in logs if line["event"] == NO_SNAPSHOT), None)
-    assert (reason is None) is (service._folder.snapshots.latest() is not None)
-    return reason
-
-
-def left_in(folder: Path) -> list[str]:
-    return sorted(path.name.partition("-")[0] for path in folder.iterdir() if path.name.startswith(("snap", "recent")))
 
 
 async def served(service: NodeService, origin: str) -> list[object]:

@@ -16,7 +16,7 @@ def fields(reports):
     return [(report.origin, report.sequence, report.execution) for report in reports]
 
 
-class Node:
+class Publishing:
     """A publisher and the watermarks of the state beside it."""
 
     def __init__(self, reports_kept: int = 100) -> None:
@@ -50,7 +50,7 @@ class Node:
 
 
 async def test_waiting_for_a_batch_returns_once_all_its_commands_have_executed():
-    node = Node()
+    node = Publishing()
     waiting = node.wait("a", 1, 3)
     await asyncio.sleep(0)
     node.execute("a", 1, 2)
@@ -66,20 +66,20 @@ async def test_waiting_for_a_batch_returns_once_all_its_commands_have_executed()
 
 
 async def test_an_already_executed_submission_is_reported_immediately():
-    node = Node()
+    node = Publishing()
     executions = node.execute("a", 1, 2)
     assert fields(await node.wait("a", 1, 2)) == [("a", 1, executions[0]), ("a", 2, executions[1])]
 
 
 async def test_a_submission_not_executed_by_the_timeout_is_reported_as_pending():
-    node = Node()
+    node = Publishing()
     (executed,) = node.execute("a", 1)
     assert fields(await node.wait("a", 1, 2, wait_s=0.01)) == [("a", 1, executed), ("a", 2, None)]
     assert fields(await node.wait("a", 1, 2, wait_s=0.0)) == [("a", 1, executed), ("a", 2, None)]
 
 
 async def test_waiting_for_an_evicted_report_raises_an_error_instead_of_returning_pending():
-    node = Node(reports_kept=2)
+    node = Publishing(reports_kept=2)
     node.execute("a", 1)
     node.execute("a", 2, 3)
     for wait_s in (0.0, 0.01):
@@ -94,7 +94,7 @@ async def test_waiting_for_an_evicted_report_raises_an_error_instead_of_returnin
 
 
 async def test_installing_a_snapshot_ends_the_wait_for_the_submissions_it_includes():
-    node = Node()
+    node = Publishing()
     covered, later = node.wait("a", 1, 1), node.wait("a", 2, 1)
     await asyncio.sleep(0)
     node.watermarks["a"] = 1
@@ -107,7 +107,7 @@ async def test_installing_a_snapshot_ends_the_wait_for_the_submissions_it_includ
 
 
 async def test_a_batch_interleaved_with_other_commands_gets_only_its_own_reports():
-    node = Node()
+    node = Publishing()
     waiting = node.wait("a", 1, 2)
     await asyncio.sleep(0)
     executions = node.execute_runs(("a", 1, 1), ("b", 1, 1), ("a", 2, 1))
@@ -115,7 +115,7 @@ async def test_a_batch_interleaved_with_other_commands_gets_only_its_own_reports
 
 
 async def test_engine_initiated_events_produce_no_submission_reports():
-    node = Node(reports_kept=2)
+    node = Publishing(reports_kept=2)
     waiting = node.wait("a", 1, 1)
     await asyncio.sleep(0)
     for _ in range(10):
@@ -125,7 +125,7 @@ async def test_engine_initiated_events_produce_no_submission_reports():
 
 
 def test_a_listener_is_notified_once_of_each_executed_submission():
-    node, told = Node(), []
+    node, told = Publishing(), []
     node.publisher.listen("a", 1, 3, told.append)
     node.publisher.listen("a", 5, 2, told.append)
     node.execute("b", 1, 2)
@@ -142,7 +142,7 @@ def test_a_listener_is_notified_once_of_each_executed_submission():
 
 
 def test_a_removed_listener_gets_no_more_reports():
-    node, told = Node(), []
+    node, told = Publishing(), []
     node.publisher.listen("a", 1, 3, told.extend)
     node.publisher.listen("a", 4, 1, told.extend)
     node.execute("a", 1)
@@ -154,7 +154,7 @@ def test_a_removed_listener_gets_no_more_reports():
 
 
 def test_a_listener_gets_empty_reports_for_submissions_covered_by_an_installed_snapshot():
-    node, told = Node(), []
+    node, told = Publishing(), []
     node.publisher.listen("a", 1, 3, told.extend)
     node.publisher.restored({"a": 2})
     assert fields(told) == [("a", 1, None), ("a", 2, None)]
@@ -164,7 +164,7 @@ def test_a_listener_gets_empty_reports_for_submissions_covered_by_an_installed_s
 
 
 async def test_only_the_newest_reports_are_kept():
-    node = Node(reports_kept=10)
+    node = Publishing(reports_kept=10)
     for sequence in range(1, 101):
         node.execute("a", sequence)
     held = [report.sequence for report in node.publisher.reports("a", 1, 100) if report.execution is not None]
@@ -172,7 +172,7 @@ async def test_only_the_newest_reports_are_kept():
 
 
 async def test_reports_are_evicted_in_whole_batches():
-    node = Node(reports_kept=10)
+    node = Publishing(reports_kept=10)
     node.execute("a", *range(1, 9))
     node.execute("b", *range(1, 10))
     assert all(report.execution for report in node.publisher.reports("a", 1, 8))
@@ -196,7 +196,7 @@ async def test_wait_for_index_returns_when_the_index_is_applied_or_times_out():
 
 
 async def test_canceled_and_timed_out_waiters_are_removed():
-    node = Node()
+    node = Publishing()
     await node.wait("never", 1, 1, wait_s=0.001)
     abandoned = [node.wait("never", 1, 1) for _ in range(3)]
     await asyncio.sleep(0)

@@ -5,8 +5,7 @@ import time
 
 import pytest
 
-from tests.cluster.node.test_last_snapshot import TRADE, after_a_trade, leave, left_in
-from tests.cluster.node.test_service import make_service
+from tests.support.cluster.service import TRADE, after_a_trade, leave, left_in, make_service
 from tests.support.waiting import block_until, until
 from tests.tiers import needs_linux
 

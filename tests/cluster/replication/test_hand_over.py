@@ -14,7 +14,7 @@ from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddInstrument, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
-from tests.cluster.replication.test_raft_node import Recorder
+from tests.support.cluster.simulated import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:

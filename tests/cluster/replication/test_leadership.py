@@ -8,7 +8,7 @@ from raftbook.cluster.replication.network.messages import VoteRequest
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
-from tests.cluster.replication.test_raft_node import Recorder
+from tests.support.cluster.simulated import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:

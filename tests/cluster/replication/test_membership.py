@@ -23,7 +23,7 @@ from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.invariants import InvariantError, Invariants
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary.cbor import encode_item
-from tests.cluster.replication.test_raft_node import Recorder
+from tests.support.cluster.simulated import Recorder
 from tests.tiers import seeds
 
 if TYPE_CHECKING:

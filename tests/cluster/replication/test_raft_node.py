@@ -19,40 +19,10 @@ from raftbook.cluster.replication.syncobj import CANDIDATE
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.disk import SimulatedDisk
 from raftbook.extras.simulator.world.settings import ClusterSettings
+from tests.support.cluster.simulated import Recorder, entries_of, make_cluster
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from raftbook.cluster.replication.network.messages import Message
-    from raftbook.extras.simulator.world.node import SimulatedNode
-
-
-def make_cluster(seed: int = 1, **settings: object) -> SimulatedCluster:
-    return SimulatedCluster(seed=seed, settings=ClusterSettings(**settings))
-
-
-class Recorder:
-    """Every message that is sent, as (sender, receiver, message); optionally only some arrive."""
-
-    def __init__(self, cluster: SimulatedCluster, lets_pass: Callable[[str, str, Message], bool] | None = None) -> None:
-        self.messages: list[tuple[str, str, Message]] = []
-        self._lets_pass = lets_pass
-        cluster.network.message_filter = self._record
-
-    def _record(self, sender: str, receiver: str, message: Message) -> bool:
-        self.messages.append((sender, receiver, message))
-        return self._lets_pass is None or self._lets_pass(sender, receiver, message)
-
-    def of(self, kind: type, *, sender: str | None = None, receiver: str | None = None) -> list[Message]:
-        return [
-            message
-            for origin, target, message in self.messages
-            if isinstance(message, kind) and sender in (None, origin) and receiver in (None, target)
-        ]
-
-
-def entries_of(node: SimulatedNode) -> list[bytes]:
-    return [entry for _index, entry in node.applied]
 
 
 class TestElections:

@@ -13,7 +13,7 @@ from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.errors import SnapshotError
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
-from tests.cluster.replication.test_raft_node import Recorder
+from tests.support.cluster.simulated import Recorder
 
 if TYPE_CHECKING:
     from raftbook.extras.simulator.world.node import SimulatedNode

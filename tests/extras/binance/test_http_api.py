@@ -9,8 +9,8 @@ from raftbook.cluster.config.cluster_file import load_config
 from raftbook.serving.process.node_app import server_of
 from raftbook.vocabulary.types import Role
 from tests.extras.binance.signing import Trader
-from tests.extras.binance.test_market import enter, get
 from tests.support.api_keys import creation_of, key_of
+from tests.support.binance import enter, get
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order
 from tests.support.server import free_listener, url_of, with_binance

@@ -2,11 +2,8 @@
 
 from raftbook.extras.binance.common.market_shapes import kline_of
 from raftbook.market_data.candles import ALL_INTERVALS, Candle
-from tests.extras.binance.test_market import enter, get, trade
+from tests.support.binance import MINUTE_MS, MINUTE_NS, enter, get, trade
 from tests.support.sample_orders import order, sell
-
-MINUTE_MS = 60_000
-MINUTE_NS = MINUTE_MS * 10**6
 
 
 async def play(client, service):

@@ -1,9 +1,9 @@
 """Public requests about instruments, books and trades."""
 
 from raftbook.formats.json import command_from_json, dumps
+from tests.support.binance import ASSETS, enter, get, sweep, trade
 from tests.support.sample_orders import ACME, order, sell
 
-NO_EXPIRY = 2**63 - 1
 TRAILING_DELTA = {
     "filterType": "TRAILING_DELTA",
     "minTrailingAboveDelta": 1,
@@ -11,27 +11,6 @@ TRAILING_DELTA = {
     "minTrailingBelowDelta": 1,
     "maxTrailingBelowDelta": 9999,
 }
-ASSETS = {"base_asset": "COIN", "quote_asset": "USD"}
-BANDED = {"symbol": "B", "price_decimals": 0, "quantity_decimals": 0, "tick_size": "1", "lot_size": "1", **ASSETS}
-BANDED |= {"price_band": "5"}
-
-
-async def enter(client, *orders):
-    reports = (await client.post("/v1/commands", json=[{"op": "new", **one} for one in orders])).json()
-    assert {report["status"] for report in reports} == {"accepted"}, reports
-    return reports
-
-
-async def trade(client, number, price, quantity="1", symbol="SPOT"):
-    at = {"symbol": symbol, "price": price, "quantity": quantity, "not_after": NO_EXPIRY}
-    return (await enter(client, sell(f"s{number}", **at), order(f"b{number}", **at)))[1]
-
-
-async def get(client, path, **parameters):
-    response = await client.get(f"/api/v3/{path}", params=parameters)
-    assert response.status_code == 200, response.text
-    assert response.headers["content-type"] == "application/json"
-    return response.json()
 
 
 async def test_exchange_info_lists_the_instruments(node):
@@ -213,13 +192,6 @@ async def test_trade_queries_return_the_latest_or_start_at_an_id_or_time(node):
     assert await get(node, "aggTrades", symbol="SPOT", startTime=third * 1000) == since, "also in microseconds"
     until = [one for one in aggregates if one["T"] <= third]
     assert await get(node, "aggTrades", symbol="SPOT", endTime=third, limit=2) == until[-2:]
-
-
-async def sweep(client, number=0):
-    """One taker makes two trades at 10.00, and one at 11.00."""
-    at = {"symbol": "SPOT", "quantity": "1"}
-    makers = [sell(f"m{number}-{place}", price=price, **at) for place, price in enumerate(("10", "10", "11"))]
-    await enter(client, *makers, order(f"t{number}", symbol="SPOT", price="11", quantity="3"))
 
 
 async def test_aggregates_and_tickers_include_trades_that_the_book_no_longer_keeps(node, monkeypatch):

@@ -4,8 +4,8 @@ from raftbook.vocabulary.commands import CancelOrder, NewOrder
 from raftbook.vocabulary.types import Number, OrderType, Side, TimeInForce
 from tests.extras.binance.scenes import deposit
 from tests.extras.binance.signing import done, refused
-from tests.extras.binance.test_orders import MISSING
 from tests.extras.binance.ws_client import open_ws
+from tests.support.binance import MISSING
 from tests.support.money import SPOT
 from tests.support.server import serve, with_binance
 

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 from raftbook.errors import NoQuorumError, NotHeldError, NotReadyError, StorageFullError
 from raftbook.extras.binance.common.errors import fault_of
 from tests.extras.binance.signing import done, refused
+from tests.support.binance import MISSING
 
-MISSING = "Mandatory parameter '{}' was not sent, was empty/null, or malformed."
 NOT_REQUIRED = "Parameter '{}' sent when not required."
 COMBINATION = "Unsupported order combination."
 ILLEGAL_ID = "Illegal characters found in parameter 'newClientOrderId'; legal range is '^[a-zA-Z0-9._:/-]{1,36}$'."

@@ -2,12 +2,9 @@
 
 import asyncio
 import gc
-import json
 import socket
-from contextlib import asynccontextmanager
 
 import pytest
-from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
 from raftbook.cluster.config.cluster import BinanceConfig
@@ -17,15 +14,13 @@ from raftbook.serving.server.websocket_protocol import NodeWebSocketProtocol
 from raftbook.serving.service.feeds import delivery
 from tests.engine.script_commands import parse_command
 from tests.extras.binance.conftest import open_market
-from tests.extras.binance.test_klines import MINUTE_MS, MINUTE_NS
-from tests.extras.binance.test_market import BANDED, enter, get, sweep, trade
+from tests.support.binance import BANDED, MINUTE_MS, MINUTE_NS, PATIENCE_S, enter, get, read, sweep, trade
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import order, sell
 from tests.support.server import free_listener, serve, url_of, with_binance
 from tests.support.stream_client import open_deaf_stream
 
 AT = {"symbol": "SPOT"}
-PATIENCE_S = 20.0
 
 
 @pytest.fixture
@@ -37,29 +32,6 @@ def gateway(service):
 async def url(gateway, node, service):
     async with serve(gateway) as url:
         yield url.replace("http", "ws")
-
-
-class Reader:
-    def __init__(self, connection):
-        self.connection = connection
-
-    async def hear(self):
-        async with asyncio.timeout(PATIENCE_S):
-            return json.loads(await self.connection.recv())
-
-    async def ask(self, method, *params, **fields):
-        """The next message after this question."""
-        await self.connection.send(json.dumps({"method": method, "params": params, "id": 1} | fields))
-        return await self.hear()
-
-    async def hear_nothing_more(self):
-        assert await self.ask("LIST_SUBSCRIPTIONS", id="end") == {"result": [], "id": "end"}
-
-
-@asynccontextmanager
-async def read(url, path):
-    async with connect(f"{url}{path}") as connection:
-        yield Reader(connection)
 
 
 async def test_a_client_subscribes_lists_and_unsubscribes(node, url):

@@ -6,8 +6,7 @@ import pytest
 
 from raftbook.extras.binance.handlers.klines import read_zone
 from raftbook.extras.binance.handlers.tickers import read_window
-from tests.extras.binance.test_klines import MINUTE_MS, MINUTE_NS
-from tests.extras.binance.test_market import BANDED, get, trade
+from tests.support.binance import BANDED, MINUTE_MS, MINUTE_NS, get, trade
 
 HOUR_MS, HOUR_NS = 60 * MINUTE_MS, 60 * MINUTE_NS
 

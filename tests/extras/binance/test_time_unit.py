@@ -6,9 +6,8 @@ from websockets.exceptions import InvalidStatus
 
 from raftbook.extras.binance.common.time_unit import in_microseconds
 from raftbook.extras.binance.handlers.requests import REQUESTS
-from tests.extras.binance.test_market import get, trade
-from tests.extras.binance.test_streams import read
 from tests.extras.binance.ws_client import open_ws
+from tests.support.binance import get, read, trade
 from tests.support.server import serve, with_binance
 
 UNIT = {"X-MBX-TIME-UNIT": "MICROSECOND"}

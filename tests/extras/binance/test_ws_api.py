@@ -16,8 +16,8 @@ from raftbook.security.hmac_secrets import secret_of
 from raftbook.vocabulary.commands import CancelAll, RevokeKey, Tick
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader, done
-from tests.extras.binance.test_market import get
 from tests.extras.binance.ws_client import open_ws
+from tests.support.binance import get
 from tests.support.keyed_venue import ALICE, ALICES_READER, BOB
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import serve, with_binance

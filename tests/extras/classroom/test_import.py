@@ -14,7 +14,7 @@ from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import OutcomeUnknownError
 from raftbook.extras.classroom.owners import key_name
 from raftbook.security.signing import format_key, parse_key
-from tests.cli.test_account import OPERATOR, served
+from tests.support.cli.served import OPERATOR, served
 from tests.support.memory_node import make_config
 from tests.support.server import free_listener, url_of
 

@@ -21,7 +21,7 @@ from raftbook.vocabulary.types import Number, Side, TradingStatus
 from tests.engine.script_commands import parse_command
 from tests.support.certificates import files_of, make_certificates
 from tests.support.fix_text import has
-from tests.support.fix_venue import Venue
+from tests.support.fix_venue import FixVenue
 from tests.support.keyed_venue import ACME, ALICES_READER, BOB, KEYS, config_with_keys
 from tests.support.large_reads import read_by_children
 from tests.support.memory_node import make_config
@@ -30,7 +30,7 @@ BOOK = "35=V|262={}|263=1|264={}|267=3|269=0|269=1|269=2|146=1|55=ACME"
 
 
 async def test_market_data_requests_get_the_expected_answers_and_rejects():
-    async with Venue(make_config(max_subscriptions_per_connection=2)) as venue:
+    async with FixVenue(make_config(max_subscriptions_per_connection=2)) as venue:
         client = await venue.log_on()
         assert await client.ask(BOOK.format("a", 1) + "|265=0") == ["35=W|262=a|55=ACME|268=0"]
         venue.order(Side.BUY, 100, 5)
@@ -75,7 +75,7 @@ async def test_market_data_requests_get_the_expected_answers_and_rejects():
 
 
 async def test_an_answer_does_not_overtake_a_queued_update(monkeypatch):
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on()
         await client.ask("35=e|324=s|55=ACME|263=1")
         monkeypatch.setattr(delivery, "SLICE_WRITES", 0)
@@ -96,7 +96,7 @@ async def test_a_large_book_arrives_complete_and_before_later_answers(monkeypatc
     read_by_children(monkeypatch)
     monkeypatch.setattr(slices, "LARGEST_COPY", largest_copy)
     monkeypatch.setattr(slices, "SLICE_BYTES", 50)
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on()
         venue.node.execute(ACME._replace(symbol="EMPTY"))
         for price in range(1, 21):
@@ -114,7 +114,7 @@ async def test_a_large_book_arrives_complete_and_before_later_answers(monkeypatc
 
 async def test_a_depth_limited_subscription_is_refused_if_it_would_truncate_a_very_deep_book(monkeypatch):
     monkeypatch.setattr(market, "MAX_CUT_DEPTH", 1)
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client, other = await venue.log_on(), await venue.log_on("bob")
         await client.ask(BOOK.format("a", 2))
         for price in (1, 2):
@@ -129,7 +129,7 @@ async def test_a_depth_limited_subscription_is_refused_if_it_would_truncate_a_ve
 async def test_a_contract_shows_negative_prices_and_is_unlisted_when_it_ends():
     units = "price_decimals=2 quantity_decimals=0 tick_size=0.01 lot_size=1"
     lines = ("asset EUR decimals=2", f"instrument POWER {units} quote=EUR floor=-5 cap=20", "a deposits 9 EUR ref=r")
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on()
         venue.node.execute(*map(parse_command, (*lines, "a buy 1 POWER @ -2 id=a")))
         (book,) = await client.ask("35=V|262=c|263=0|264=0|267=1|269=0|146=1|55=POWER")
@@ -144,7 +144,7 @@ async def test_a_contract_shows_negative_prices_and_is_unlisted_when_it_ends():
 async def test_a_bid_and_an_offer_at_the_floor_of_a_contract_keep_their_sides():
     units = "price_decimals=0 quantity_decimals=0 tick_size=1 lot_size=1"
     lines = ("asset EUR decimals=0", f"instrument P {units} quote=EUR floor=-5 cap=20", "a deposits 99 EUR ref=r")
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on()
         venue.node.execute(*map(parse_command, (*lines, "status P auction")))
         await client.ask("35=V|262=c|263=1|264=0|265=1|267=2|269=0|269=1|146=1|55=P")
@@ -157,7 +157,7 @@ async def test_a_bid_and_an_offer_at_the_floor_of_a_contract_keep_their_sides():
 async def test_subscribed_books_match_the_exchange_at_every_depth(monkeypatch, step_events):
     monkeypatch.setattr(delivery, "STEP_EVENTS", step_events)
     draw, books, traded = random.Random(1), {depth: {} for depth in (0, 1, 3)}, []
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on()
         await client.ask(*(BOOK.format(depth, depth) for depth in books))
         for _ in range(40):
@@ -186,7 +186,7 @@ async def test_subscribed_books_match_the_exchange_at_every_depth(monkeypatch, s
 
 async def test_a_lagging_subscriber_to_the_best_levels_catches_up_over_several_messages(monkeypatch):
     monkeypatch.setattr(delivery, "STEP_EVENTS", 1)
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         clients = [await venue.log_on(name) for name in ("alice", "bob")]
         for price in (1, 2, 3, 4):
             venue.order(Side.BUY, price, 5)
@@ -205,7 +205,7 @@ async def test_a_lagging_subscriber_to_the_best_levels_catches_up_over_several_m
 
 
 async def test_a_refused_logon_with_a_high_sequence_number_gets_no_answer_and_its_password_is_not_logged():
-    async with Venue(config_with_keys()) as venue:
+    async with FixVenue(config_with_keys()) as venue:
         client = await venue.connect(target="RAFTBOOK")
         client.number = 6
         with capture_logs() as lines:
@@ -215,7 +215,7 @@ async def test_a_refused_logon_with_a_high_sequence_number_gets_no_answer_and_it
 
 
 async def test_the_log_says_who_was_refused_and_what_to_check():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         misnamed, browser = await venue.connect(target="WRONG"), await venue.connect()
         misnamed.number = 6
         with capture_logs() as lines:
@@ -242,7 +242,7 @@ async def test_logon_over_tls_checks_the_password_account_and_role_of_the_key(tm
     files = files_of(make_certificates(tmp_path, ["n1"]), "n1")
     tls = NodeTls.load(files, "n1", hosts=["127.0.0.1"], require_client_certificates=False, now=datetime.now(UTC))
     options = {"ssl": client_context(files.ca_file)}
-    async with Venue(config_with_keys(), tls.for_clients) as venue:
+    async with FixVenue(config_with_keys(), tls.for_clients) as venue:
         venue.node.execute(*KEYS)
         own = login(ALICES_READER)
         first = await venue.log_on(more=own, **options)
@@ -267,7 +267,7 @@ async def test_logon_over_tls_checks_the_password_account_and_role_of_the_key(tm
 
 
 async def test_a_stale_node_or_a_full_disk_closes_sessions_without_logout_and_stops_listening():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         for trouble in (lambda: setattr(venue.node, "stale_since", 1), venue.node.fill_disk):
             client = await venue.log_on()
             trouble()
@@ -280,7 +280,7 @@ async def test_a_stale_node_or_a_full_disk_closes_sessions_without_logout_and_st
 
 async def test_slow_or_silent_clients_are_dropped_without_affecting_others():
     limits = {"subscriber_backlog_bytes": 4096, "max_connections": 3, "header_timeout_s": 1, "write_timeout_s": 1}
-    async with Venue(make_config(**limits)) as venue:
+    async with FixVenue(make_config(**limits)) as venue:
         good, deaf, silent = await venue.log_on("good"), await venue.log_on("deaf"), await venue.connect()
         assert await (await venue.connect()).ask("35=A|108=9") == []
         assert await silent.next() == ""
@@ -303,7 +303,7 @@ async def test_slow_or_silent_clients_are_dropped_without_affecting_others():
 
 
 async def test_a_client_over_its_rate_limit_is_delayed_instead_of_rejected():
-    async with Venue(make_config(address_requests_per_s=2)) as venue:
+    async with FixVenue(make_config(address_requests_per_s=2)) as venue:
         client = await venue.log_on()
         answers = asyncio.create_task(client.ask(*["35=1|112=a"] * 5))
         for _ in range(3):

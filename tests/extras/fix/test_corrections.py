@@ -7,7 +7,7 @@ from raftbook.vocabulary.commands import CorrectTrade, SetFees, SetLimits
 from raftbook.vocabulary.event_bytes import decode_trade
 from raftbook.vocabulary.types import Number, Side
 from tests.support.fix_text import has
-from tests.support.fix_venue import Market, Venue
+from tests.support.fix_venue import FixVenue, Market
 
 pytestmark = pytest.mark.quick
 
@@ -19,7 +19,7 @@ def fields_of(text: str) -> dict[str, str]:
     return dict(field.split("=", 1) for field in text.split("|"))
 
 
-def take_back(market: Venue, explanation="A typo", symbol="COIN", place=-1) -> None:
+def take_back(market: FixVenue, explanation="A typo", symbol="COIN", place=-1) -> None:
     exchange = market.node.state.exchange
     trade = decode_trade(exchange.books[symbol].trades[place])
     market.node.execute(with_trade(CorrectTrade(trade.trade_id, explanation), trade, exchange.instruments[symbol]))
@@ -88,7 +88,7 @@ async def test_a_trade_cancel_does_not_disturb_the_lookup_of_an_old_cl_ord_id():
 
 
 async def test_a_trade_cancel_of_a_forgotten_order_names_the_trade():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.shrink(1)
         for side in (Side.BUY, Side.SELL) * 30:
             venue.order(side, 100, 1)
@@ -109,7 +109,7 @@ async def test_an_order_over_the_position_limit_is_rejected_as_exceeding_a_limit
 
 
 async def test_a_canceled_trade_is_sent_as_a_delete_in_market_data():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.order(Side.BUY, 100, 2)
         venue.order(Side.SELL, 100, 2)
         watcher = await venue.log_on("watcher", target="RAFTBOOK-MD")

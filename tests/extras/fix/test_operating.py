@@ -17,9 +17,9 @@ from raftbook.security.signing import fix_text_to_sign, sign
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.commands import ReplaceOrder, SessionLogon
 from raftbook.vocabulary.types import MOST_SESSIONS, Number, SessionType, Side
-from tests.extras.fix.test_trading import BUY, check, expect, log_on
 from tests.support.fix_text import stamp
-from tests.support.fix_venue import Venue
+from tests.support.fix_trading import BUY, check, expect, log_on
+from tests.support.fix_venue import FixVenue
 from tests.support.keyed_venue import ADMIN, ALICES_READER, config_with_keys, venue_of
 from tests.support.keyed_venue import ALICE as ALICES_KEY
 from tests.support.memory_node import MemoryNode, make_config
@@ -44,7 +44,10 @@ async def refusal(call) -> ProblemError:
 
 
 async def test_resetting_or_forgetting_a_session_needs_a_flag_if_reports_would_be_lost():
-    async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx2.ASGITransport(venue.app)) as admin:
+    async with (
+        FixVenue() as venue,
+        RaftbookClient("http://localhost", transport=httpx2.ASGITransport(venue.app)) as admin,
+    ):
         client = await log_on(venue)
         await check(client, [BUY.format("a")], "35=A", "150=0")
         (listed,) = await admin.fix_sessions()
@@ -84,7 +87,10 @@ async def test_resetting_or_forgetting_a_session_needs_a_flag_if_reports_would_b
 
 
 async def test_reset_and_forget_are_refused_if_the_session_changes_after_the_check():
-    async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx2.ASGITransport(venue.app)) as admin:
+    async with (
+        FixVenue() as venue,
+        RaftbookClient("http://localhost", transport=httpx2.ASGITransport(venue.app)) as admin,
+    ):
         node = venue.node
 
         async def after(meanwhile, call) -> str:
@@ -108,7 +114,10 @@ async def test_reset_and_forget_are_refused_if_the_session_changes_after_the_che
 
 
 async def test_reusing_old_sequence_numbers_after_a_reset_neither_loses_reports_nor_repeats_requests():
-    async with Venue() as venue, RaftbookClient("http://localhost", transport=httpx2.ASGITransport(venue.app)) as admin:
+    async with (
+        FixVenue() as venue,
+        RaftbookClient("http://localhost", transport=httpx2.ASGITransport(venue.app)) as admin,
+    ):
         mass_cancel = "35=q|11=q|530=7"
         await check(await log_on(venue), [mass_cancel, BUY.format("a"), "35=5"], "35=A", "35=r", "150=0", "35=5")
         venue.order(Side.SELL, 100, 1)
@@ -170,7 +179,7 @@ async def test_a_key_sees_the_sessions_of_its_accounts():
 
 async def test_cancel_on_disconnect_has_the_key_of_the_logon_and_a_reset_that_of_the_admin():
     keyed = await venue_of(config_with_keys())
-    async with Venue(node=keyed.service) as venue, keyed.client(ADMIN) as http:
+    async with FixVenue(node=keyed.service) as venue, keyed.client(ADMIN) as http:
         client = await venue.connect(*ALICE)
         password = sign(ALICES_KEY.secret, fix_text_to_sign(*ALICE))
         client.send(f"35=A|98=0|108=3600|8013=Y|553={ALICES_KEY.key_id}|554={password}")

@@ -47,7 +47,7 @@ def request(text: str):
     return request_of(parse(f"{text}|".replace("|", "\x01")), "alice", 30)
 
 
-class Venue:
+class AliceSession:
     """One session of alice."""
 
     def __init__(self) -> None:
@@ -150,21 +150,21 @@ CASES = {
 
 @pytest.mark.parametrize("name", CASES)
 def test_the_last_request_of_each_scenario_gets_the_expected_reports(name):
-    venue, (requests, wanted) = Venue(), CASES[name]
+    venue, (requests, wanted) = AliceSession(), CASES[name]
     answers = [venue.answers(text) for text in requests][-1]
     assert len(answers) == len(wanted), answers
     assert all(map(has, answers, wanted, strict=False)), answers
 
 
 def test_an_order_that_expires_gets_an_expired_report():
-    venue = Venue()
+    venue = AliceSession()
     venue.answers(BUY)
     (report,) = venue.execute(later_ns=10**14)
     assert has(report, "150=C|39=C|151=0")
 
 
 def test_each_rejected_order_has_the_matching_reject_reason():
-    venue = Venue()
+    venue = AliceSession()
     for text, reason in (
         *((BUY.replace("ACME", symbol), 1) for symbol in ("NONE", "A/B")),
         (BUY + "|59=6|126=19690101-00:00:00", 4),
@@ -185,14 +185,14 @@ def test_each_rejected_order_has_the_matching_reject_reason():
 
 
 def test_an_order_in_a_halted_or_closed_instrument_is_rejected():
-    venue = Venue()
+    venue = AliceSession()
     for status in (TradingStatus.HALTED, TradingStatus.CLOSED):
         venue.execute(SetStatus("ACME", status))
         assert has(venue.answers(BUY.replace("11=a", f"11={status.label}"))[0], "150=8|103=2")
 
 
 def test_contract_prices_can_be_zero_or_negative():
-    venue = Venue()
+    venue = AliceSession()
     bounds = {"quote_asset": "USD", "floor_price": Number(-5, 0), "cap_price": Number(5, 0)}
     venue.execute(AddInstrument("TEMP", 2, 0, Number(1, 2), Number(1, 0), **bounds))
     order = "35=D|55=TEMP|59=1|11="
@@ -275,7 +275,7 @@ def test_a_missing_or_malformed_field_raises_an_error_with_its_tag_and_reason():
 
 
 def test_a_replace_cannot_change_the_symbol_side_type_or_other_fixed_terms():
-    venue = Venue()
+    venue = AliceSession()
     for text in (BUY, SELL, TRAIL):
         venue.answers(text)
     for same in ("11=a2|41=a|55=ACME|54=1|40=2|59=0|7928=X", "11=t2|41=t|40=P|18=a|836=1|211=150"):
@@ -286,7 +286,7 @@ def test_a_replace_cannot_change_the_symbol_side_type_or_other_fixed_terms():
 
 
 def test_a_reject_echoes_the_clients_ids_and_truncates_only_fields_that_do_not_fit():
-    venue = Venue()
+    venue = AliceSession()
     for name in ("caf\xe9\\n", "x" * 256):
         assert has(venue.answers(BUY.replace("11=a", f"11={name}"))[0], f"150=8|11={name}")
     (answer,) = venue.answers(BRACKET.replace("ACME", "\xff" * 256).replace("11=a", "11=" + "\xe9" * 256))
@@ -296,7 +296,7 @@ def test_a_reject_echoes_the_clients_ids_and_truncates_only_fields_that_do_not_f
 @pytest.mark.parametrize(("kept_count", "request_count"), [(200, 300), (2_600, 2_600)])
 @pytest.mark.campaign
 def test_a_cancel_reject_is_the_same_whether_built_alone_or_after_other_messages(kept_count, request_count):
-    draw, venue, steps = random.Random(1), Venue(), []
+    draw, venue, steps = random.Random(1), AliceSession(), []
     exchange = venue.exchange
     for at in range(request_count):
         names = f"11=n{at}|41=n{at - draw.choice([1, 1, 2, 3, 10, 45, 990, 1_010])}"

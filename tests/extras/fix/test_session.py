@@ -14,7 +14,7 @@ START_S = 1_800_000_000
 LOGON = "> 35=A|34=1|98=0|108=10; < 35=A|34=1|108=10"
 
 
-class Venue(OwnNumbers):
+class ScriptedService(OwnNumbers):
     """A Service and a Numbering. Each D gets a report."""
 
     def __init__(self, expected=1, *, awaits_resend=False, first_outgoing=1) -> None:
@@ -139,12 +139,12 @@ SCRIPTS = {
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_the_session_sends_the_messages_that_the_script_expects(name):
-    Venue().run(SCRIPTS[name])
+    ScriptedService().run(SCRIPTS[name])
 
 
 @pytest.mark.parametrize(("cause", "value"), [("lacks_mark", True), ("has_room", False), ("is_paused", True)])
 def test_a_paused_session_keeps_answers_in_order_and_does_not_time_out_the_client(cause, value):
-    venue = Venue()
+    venue = ScriptedService()
     venue.run("> 35=A|34=1|108=100; < 35=A")
     setattr(venue, cause, value)
     venue.run("> 35=1|34=2|112=a; > 35=D|34=3|11=b; > 35=1|34=4|112=c; + 99")
@@ -155,7 +155,7 @@ def test_a_paused_session_keeps_answers_in_order_and_does_not_time_out_the_clien
 
 def test_new_reports_wait_up_to_a_second_for_a_resend_request():
     for script in ("+ 0.9; + 0.1; < 11=a", "> 35=2|34=6|7=1|16=0; < 35=4; < 11=a"):
-        venue = Venue(5, awaits_resend=True)
+        venue = ScriptedService(5, awaits_resend=True)
         venue.reports.append(b"11=a\x01")
         venue.run(f"> 35=A|34=5|108=10; < 35=A; < 35=1; {script}")
 
@@ -168,7 +168,7 @@ def test_new_reports_wait_up_to_a_second_for_a_resend_request():
     ],
 )
 def test_new_reports_stop_waiting_when_the_client_answers_the_test_request_after_the_logon(script):
-    venue = Venue(5, awaits_resend=True)
+    venue = ScriptedService(5, awaits_resend=True)
     venue.reports.append(b"11=a\x01")
     venue.run(f"{script}; > 35=0|34=8|112=1; < 11=a")
 
@@ -193,7 +193,7 @@ RESENT = "< 35=8|34=2|43=Y|11=a; < 35=4|34=3|43=Y|123=Y|36=5"
     ids=["missed", "none missed", "one too high", "malformed", "negative", "both have missed", "no resend"],
 )
 def test_a_logon_with_the_next_expected_number_gets_missed_reports_before_new_ones(script):
-    venue = Venue(5, first_outgoing=4)
+    venue = ScriptedService(5, first_outgoing=4)
     venue.sent.append(Numbered(2, "8", b"11=a\x01", venue.now.wall_ns))
     venue.reports.append(b"11=new\x01")
     venue.may_take = lambda _: True
@@ -223,43 +223,43 @@ FILL = f"35=4|{DUP}|123=Y"
 )
 def test_a_gap_fill_that_answers_789_and_skips_numbers_after_the_logon_counts_only_when_repeated(script):
     """QuickFIX/Go sends such a gap fill instead of its stored requests."""
-    Venue(5, first_outgoing=4).run(script)
+    ScriptedService(5, first_outgoing=4).run(script)
 
 
 @pytest.mark.parametrize(("field", "then"), [("|789=4", "> 35=D|34=7|11=b; < 11=b"), ("", "< 35=3|371=36")])
 def test_an_empty_gap_fill_is_ignored_only_after_a_logon_with_789(field, then):
     """QuickFIX/J sends one after the requests that it has stored since its Logon."""
     script = f"> 35=A|34=5|108=10{field}; < 35=A; > 35=D|34=6|{DUP}|11=a; < 11=a; > {FILL}|34=7|36=7; {then}"
-    Venue(5, first_outgoing=4).run(script)
+    ScriptedService(5, first_outgoing=4).run(script)
 
 
 def test_a_resend_request_for_a_lost_report_ends_the_session():
-    venue = Venue()
+    venue = ScriptedService()
     venue.has_forgotten = True
     venue.run(f"{LOGON}; > 35=2|34=2|7=1|16=0; < 35=5|58=lost; closed")
 
 
 def test_a_reject_from_the_client_is_recorded_and_gets_no_answer():
-    venue = Venue()
+    venue = ScriptedService()
     venue.run(f"{LOGON}; > 35=3|34=2|45=1|58=why; > 35=j|34=3|45=1")
     assert venue.session.notes == ["the client rejected message 1: why", "the client rejected message 1: no text"]
 
 
 def test_up_to_a_thousand_messages_after_a_sequence_gap_are_buffered():
-    venue = Venue()
+    venue = ScriptedService()
     venue.run(f"{LOGON}; > 35=0|34=3; < 35=2; " + "; ".join(f"> 35=0|34={n}" for n in (*range(4, 1_010), 2)))
     assert venue.session.next_incoming == 1_003
 
 
 def test_messages_buffered_after_a_sequence_gap_use_bounded_memory():
-    venue = Venue()
+    venue = ScriptedService()
     venue.run(f"{LOGON}; > 35=0|34=3; < 35=2; " + "; ".join(f"> 35=0|34={n}|58={'x' * 60_000}" for n in range(4, 24)))
     assert venue.session.held_bytes <= 1 << 20
 
 
 @pytest.mark.parametrize("seed", seeds(300, quick=5))
 def test_random_messages_raise_no_exception_and_leave_no_gap_in_sequence_numbers(seed):
-    draw, venue = random.Random(seed), Venue()
+    draw, venue = random.Random(seed), ScriptedService()
     venue.run(LOGON)
     for _ in range(100):
         tags = draw.sample(["7", "16", "36", "11", "112", "123", "43", "122", "141", "45"], draw.randrange(6))
@@ -272,7 +272,7 @@ def test_random_messages_raise_no_exception_and_leave_no_gap_in_sequence_numbers
 
 
 def test_a_long_message_is_written_in_chunks_without_other_messages_in_between():
-    venue, reader = Venue(), Reader()
+    venue, reader = ScriptedService(), Reader()
     session = venue.session
     session.receive(wire(f"35=A|49=alice|56=X|34=1|52={stamp(START_S)}|98=0|108=10"))
     venue.poll()

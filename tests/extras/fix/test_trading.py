@@ -23,41 +23,20 @@ from raftbook.vocabulary.types import (
     TradingStatus,
 )
 from tests.support.fix_text import has, stamp, wire
-from tests.support.fix_venue import Client, Venue
+from tests.support.fix_trading import BUY, LOGON, check, expect, log_on
+from tests.support.fix_venue import FixVenue
 from tests.support.large_reads import read_by_children
 from tests.support.memory_node import MemoryNode, make_config
 
-BUY = "35=D|11={}|55=ACME|54=1|38=5|40=2|44=100|59=1"
 PAIR = "35=E|66=l|69=OCO|73=2|11=p|55=ACME|54=2|38=1|40=2|44=110|11=s|55=ACME|54=2|38=1|40=3|99=95"
-LOGON = "35=A|98=0|108=3600"
 
 
-def three() -> Venue:
-    return Venue(make_config("a:1", "b:2", "c:3"))
-
-
-async def log_on(venue: Venue, number=1, more="", sender="alice", target="RAFTBOOK") -> Client:
-    """Sends a Logon with this number, and reads nothing."""
-    client = await venue.connect(sender, target)
-    client.number = number - 1
-    client.send(LOGON + more)
-    return client
-
-
-async def expect(client: Client, *wanted: str) -> None:
-    for fields in wanted:
-        text = await asyncio.wait_for(client.next(), 10)
-        assert has(text, fields), (text, fields)
-
-
-async def check(client: Client, requests: list[str], *wanted: str) -> None:
-    answers = await asyncio.wait_for(client.ask(*requests), 10)
-    assert len(answers) == len(wanted), answers
-    assert all(map(has, answers, wanted, strict=False)), answers
+def three() -> FixVenue:
+    return FixVenue(make_config("a:1", "b:2", "c:3"))
 
 
 async def test_a_node_that_refuses_new_orders_still_accepts_a_cancel_sent_after_them():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await log_on(venue)
         await expect(client, "35=A")
         await check(client, [BUY.format("a")], "35=8|150=0")
@@ -78,7 +57,7 @@ async def test_a_node_that_refuses_new_orders_still_accepts_a_cancel_sent_after_
         )
 
 
-def sell(venue: Venue, count: int) -> None:
+def sell(venue: FixVenue, count: int) -> None:
     for _ in range(count):
         venue.order(Side.SELL, 100, 1)
 
@@ -88,7 +67,7 @@ def again(text: str) -> str:
 
 
 async def test_trading_requests_are_answered_and_their_executions_appear_in_the_drop_copy():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client, copy = await venue.log_on(target="RAFTBOOK"), await venue.log_on(target="RAFTBOOK-DC")
         requests = [BUY.format("a"), "35=G|11=b|41=a|38=7", "35=H|11=b|790=x", "35=G|11=c|41=b|38=8", "35=D|11=d"]
         await check(client, requests, "150=0", "150=5|41=a", "150=I|11=b|38=7|790=x", "11=c|41=b", "35=3|371=55")
@@ -116,7 +95,7 @@ async def test_trading_requests_are_answered_and_their_executions_appear_in_the_
 
 
 async def test_a_rejected_replace_reports_the_current_status_of_its_order():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
         requests = [BUY.format("a"), "35=G|11=b|41=a|38=-1", "35=G|11=c|41=a|38=7", "35=G|11=d|41=c|59=2"]
         await check(client, requests, "150=0", "35=9|37=1|39=0|102=99", "150=5", "35=9|11=d|41=c|37=1|39=0")
@@ -126,7 +105,7 @@ async def test_a_rejected_replace_reports_the_current_status_of_its_order():
 
 
 async def test_logout_cancels_only_the_sessions_orders_and_the_next_logon_gets_the_cancel_reports():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         other = await venue.log_on("alice@2", target="RAFTBOOK")
         await check(other, [BUY.format("o")], "150=0")
         client = await log_on(venue, more="|8013=Y|553=any|554=thing")
@@ -138,7 +117,7 @@ async def test_logout_cancels_only_the_sessions_orders_and_the_next_logon_gets_t
 
 
 async def test_sequence_numbers_continue_without_a_gap_until_the_client_resets_them():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await log_on(venue)
         await check(client, [BUY.format("a"), "35=5"], "35=A", "150=0", "35=5")
         venue.order(Side.SELL, 100, 1)
@@ -157,7 +136,7 @@ async def test_sequence_numbers_continue_without_a_gap_until_the_client_resets_t
 
 
 async def test_after_a_failure_each_report_comes_once_and_each_request_is_executed_once():
-    async with three() as venue, Venue(node=venue.node.cluster_nodes["n2"]) as failing:
+    async with three() as venue, FixVenue(node=venue.node.cluster_nodes["n2"]) as failing:
         old = await log_on(failing)
         await expect(old, "35=A")
         old.send(BUY.format("a"))
@@ -186,7 +165,7 @@ async def test_after_a_failure_each_report_comes_once_and_each_request_is_execut
 
 
 async def test_after_a_failure_a_logon_with_the_next_expected_number_gets_each_missed_report_once():
-    async with three() as venue, Venue(node=venue.node.cluster_nodes["n2"]) as failing:
+    async with three() as venue, FixVenue(node=venue.node.cluster_nodes["n2"]) as failing:
         old = await log_on(failing)
         await expect(old, "35=A")
         old.send(BUY.format("a"))
@@ -201,7 +180,7 @@ async def test_after_a_failure_a_logon_with_the_next_expected_number_gets_each_m
 
 async def test_after_a_failure_a_client_like_quickfix_go_gets_its_lost_report_and_resends_its_lost_request():
     """Its 789 is one too high, so it asks for the report. It resends only when it is asked."""
-    async with three() as venue, Venue(node=venue.node.cluster_nodes["n2"]) as failing:
+    async with three() as venue, FixVenue(node=venue.node.cluster_nodes["n2"]) as failing:
         old = await log_on(failing)
         old.send(BUY.format("a"))
         await expect(old, "35=A", "150=0")  # The client loses this report, and the node loses message 3.
@@ -221,7 +200,7 @@ async def test_after_a_failure_a_client_like_quickfix_go_gets_its_lost_report_an
 
 
 async def test_a_logon_with_too_high_a_next_expected_number_is_refused_but_can_be_retried():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         await expect(await log_on(venue), "35=A")
         await expect(await log_on(venue, 2, "|789=99999"), "35=5")
         await expect(await log_on(venue, 2, "|789=2"), "35=A|789=3")
@@ -230,7 +209,7 @@ async def test_a_logon_with_too_high_a_next_expected_number_is_refused_but_can_b
 @pytest.mark.parametrize(("expected", "answer", "orders"), [(6, "35=5", 1), (5, "35=A", 0), (4, "35=A", 0)])
 async def test_a_next_expected_number_may_be_one_too_high_and_keeps_cancel_on_disconnect(expected, answer, orders):
     """A Logon with a still higher number is refused, and cancels no orders."""
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         await check(await log_on(venue), [BUY.format("a"), "35=5"], "35=A", "150=0", "35=5")
         client = await log_on(venue, 4, f"|8013=Y|789={expected}")
         await expect(client, answer)
@@ -256,7 +235,7 @@ async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
             leader._exchange_reports()
 
         for node_id, end in (("n3", None), ("n3", restart), ("n2", fall_silent)):
-            async with Venue(node=nodes[node_id]) as interface:
+            async with FixVenue(node=nodes[node_id]) as interface:
                 client = await log_on(interface, more="|8013=Y", sender=f"a{leader.state.index}")
                 await check(client, [BUY.format("a")], "35=A", "150=0")
                 leader._exchange_reports()
@@ -270,7 +249,7 @@ async def test_orders_are_canceled_when_the_connection_or_its_node_is_gone():
 
 
 async def test_a_busy_node_delays_requests_and_rejects_only_those_that_expire():
-    async with Venue(make_config(max_outstanding_per_connection=3)) as venue:
+    async with FixVenue(make_config(max_outstanding_per_connection=3)) as venue:
         node, client = venue.node, await venue.log_on(target="RAFTBOOK")
         node.busy_answers = 3
         await check(client, [BUY.format(name) for name in "ab"], "11=a|150=0", "11=b|150=0")
@@ -289,7 +268,7 @@ async def test_a_busy_node_delays_requests_and_rejects_only_those_that_expire():
 
 
 async def test_a_request_does_not_overtake_an_earlier_batch_from_the_same_client():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         node, client = venue.node, await venue.log_on(target="RAFTBOOK")
         node.stall()
         await node.submissions.submit(
@@ -306,7 +285,7 @@ async def test_a_request_does_not_overtake_an_earlier_batch_from_the_same_client
 
 
 async def test_requests_keep_their_order_when_they_do_not_all_fit_in_the_intake():
-    async with Venue(make_config(intake_max_items=4)) as venue:
+    async with FixVenue(make_config(intake_max_items=4)) as venue:
         client = await venue.log_on(target="RAFTBOOK")
         requests = [*(BUY.format(name) for name in "abcdefg"), "35=q|11=q|530=7", BUY.format("h")]
         new = [f"11={name}|150=0" for name in "abcdefg"]
@@ -314,7 +293,7 @@ async def test_requests_keep_their_order_when_they_do_not_all_fit_in_the_intake(
 
 
 async def test_a_large_mass_cancel_is_one_command_and_counts_all_orders():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
         venue.node.execute(*(NewOrder("ACME", "alice", f"o{number}", *terms) for number in range(260)))
         client, taken = await venue.log_on(target="RAFTBOOK"), venue.node.taken
@@ -324,7 +303,7 @@ async def test_a_large_mass_cancel_is_one_command_and_counts_all_orders():
 
 
 async def test_the_session_ends_instead_of_skipping_a_report_that_is_no_longer_kept():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.shrink(1)
         client = await log_on(venue)
         await check(client, [BUY.format("a").replace("38=5", "38=500")], "35=A", "150=0")
@@ -339,7 +318,7 @@ async def test_the_session_ends_instead_of_skipping_a_report_that_is_no_longer_k
 
 
 async def test_idle_sessions_do_not_make_an_active_session_lose_reports_in_a_burst():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.shrink(2)  # An equal share is 10 reports.
         for number in range(18):
             await expect(await log_on(venue, sender=f"idle{number}"), "35=A")
@@ -354,7 +333,7 @@ async def test_idle_sessions_do_not_make_an_active_session_lose_reports_in_a_bur
 
 @pytest.mark.parametrize("message", [BUY, "35=0|43=Y|58={}"], ids=("orders", "rejects"))
 async def test_a_client_that_stops_reading_is_paused_without_blocking_others(message):
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.shrink(4)
         client = await venue.log_on(target="RAFTBOOK")
         (connection,) = venue.server.server_state.connections
@@ -368,7 +347,7 @@ async def test_a_client_that_stops_reading_is_paused_without_blocking_others(mes
 
 
 async def test_a_request_that_is_sent_again_is_not_executed_again():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
         await check(client, [BUY.format("a"), cancel_all], "150=0", "150=4", "35=r|533=1")
         terms = (Side.BUY, OrderType.LIMIT, TimeInForce.GTC, Number(1, 0), Number(1, 0))
@@ -384,7 +363,7 @@ async def test_a_request_that_is_sent_again_is_not_executed_again():
 
 
 async def test_a_resent_mass_cancel_runs_again_if_its_first_report_is_no_longer_stored():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.shrink(1)
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
         await check(client, [BUY.format("a"), cancel_all], "150=0", "150=4", "35=r|533=1")
@@ -396,7 +375,7 @@ async def test_a_resent_mass_cancel_runs_again_if_its_first_report_is_no_longer_
 
 
 async def test_a_resent_reject_has_no_order_id_once_the_earlier_reports_are_no_longer_stored():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         venue.shrink(1)
         client = await venue.log_on(target="RAFTBOOK")
         await check(client, [BUY.format("a").replace("38=5", "38=500")], "150=0")
@@ -411,7 +390,7 @@ async def test_a_resent_reject_has_no_order_id_once_the_earlier_reports_are_no_l
 
 
 async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client, cancel_all = await venue.log_on(target="RAFTBOOK"), "35=q|11=q|530=7"
         duplicate = f"{cancel_all}|43=Y|122={stamp(time.time() - 1)}"
         for name in "abq":
@@ -427,7 +406,7 @@ async def test_all_mass_cancels_may_have_the_same_cl_ord_id():
 
 
 async def test_a_refused_request_is_refused_again_when_resent_with_the_poss_resend_flag():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await log_on(venue)
         await check(client, [BUY.format("a")], "35=A", "150=0")
         venue.node.execute(SetStatus("ACME", TradingStatus.CLOSED))
@@ -445,7 +424,7 @@ async def test_a_refused_request_is_refused_again_when_resent_with_the_poss_rese
 
 async def test_a_large_mass_status_is_a_consistent_snapshot_and_later_reports_wait_for_it(monkeypatch):
     children, read_by_child = read_by_children(monkeypatch), slices.written_by_child
-    async with Venue() as venue:
+    async with FixVenue() as venue:
 
         async def trade_meanwhile(pieces):
             found = await read_by_child(pieces)
@@ -467,7 +446,7 @@ async def test_a_mass_status_that_the_node_cannot_read_ends_the_session(monkeypa
 
     read_by_children(monkeypatch)
     monkeypatch.setattr(slices, "written_by_child", fail)
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
         _, logout = await client.ask(BUY.format("a"), "35=AF|584=m|585=7")
         assert has(logout, "35=5|58=the node could not read the orders (busy); try again")
@@ -476,7 +455,7 @@ async def test_a_mass_status_that_the_node_cannot_read_ends_the_session(monkeypa
 async def test_a_closed_connection_leaves_no_reference_cycle():
     gc.disable()
     try:
-        async with Venue() as venue:
+        async with FixVenue() as venue:
             book = "35=V|262=a|263=1|264=0|267=1|269=0|146=1|55=ACME"
             for target in ("RAFTBOOK", "RAFTBOOK-DC", "RAFTBOOK-MD"):
                 client = await venue.log_on(target=target)
@@ -490,9 +469,9 @@ async def test_a_closed_connection_leaves_no_reference_cycle():
 
 
 async def test_a_logon_is_refused_before_an_upgrade_or_when_the_account_has_too_many_sessions():
-    async with Venue(node=MemoryNode(is_upgraded=False)) as venue:
+    async with FixVenue(node=MemoryNode(is_upgraded=False)) as venue:
         assert "raftbook cluster upgrade" in await (await log_on(venue)).next()
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         for number in range(MOST_SESSIONS_OF_ACCOUNT):
             await expect(await log_on(venue, sender=f"alice@{number}"), "35=A")
         assert "an account 20" in await (await log_on(venue)).next()
@@ -501,7 +480,7 @@ async def test_a_logon_is_refused_before_an_upgrade_or_when_the_account_has_too_
 
 
 async def test_a_sending_time_reject_comes_after_earlier_answers_and_can_be_resent():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
         client.send(BUY.format("a"))
         client.writer.write(wire(f"{BUY.format('b')}|{client.names}|34=4|52={stamp(time.time() - 600)}"))

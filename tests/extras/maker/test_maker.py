@@ -47,7 +47,7 @@ async def running_clock(node):
         ticking.cancel()
 
 
-class Network(RaftbookClient):
+class DelayingClient(RaftbookClient):
     """`between` runs before each order or cancel. With `delays_orders`, a batch stays in `delayed`."""
 
     between = None
@@ -86,7 +86,7 @@ class Network(RaftbookClient):
         return reports
 
 
-class Venue:
+class MakersMarket:
     def __init__(self, node, admin, network):
         self.node = node
         self.admin, self.network, self.told, self.prices = admin, network, [], {}
@@ -126,7 +126,7 @@ async def open_venue(fees=None, funds=FUNDS, level=None):
         running_clock(node.service),
         serve(node.app) as url,
         RaftbookClient(url, api_key=format_key(ADMIN)) as admin,
-        Network(url, api_key=format_key(ALICE)) as network,
+        DelayingClient(url, api_key=format_key(ALICE)) as network,
     ):
         await admin.add_asset("USD", 2)
         await admin.deposit("alice", "USD", funds, reference="1")
@@ -134,7 +134,7 @@ async def open_venue(fees=None, funds=FUNDS, level=None):
         await admin.add_instrument(RAIN | terms)
         await admin.add_instrument(TEMP | terms)
         await admin.add_question("Q", ["A", "B", "C"], title="Which?", **terms)
-        yield Venue(node.service, admin, network)
+        yield MakersMarket(node.service, admin, network)
 
 
 async def test_the_maker_waits_while_the_node_refuses_new_orders_and_then_quotes():
@@ -169,7 +169,7 @@ async def test_the_maker_backs_off_in_an_outage_unless_a_quick_retry_could_keep_
     async with open_venue() as venue:
         maker, began = await venue.started("RAIN"), clock()
         with monkeypatch.context() as patch:
-            patch.setattr(Network, "log_time_now", property(lambda _: venue.admin.log_time_now))
+            patch.setattr(DelayingClient, "log_time_now", property(lambda _: venue.admin.log_time_now))
             patch.setattr(maker, "step", failing(steps))
             patch.setattr(venue.network, "own_positions", failing(feeds))
             running = asyncio.create_task(maker.run())

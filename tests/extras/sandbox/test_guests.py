@@ -32,7 +32,7 @@ MARKETS = (
 )
 
 
-class Venue:
+class GuestMarket:
     """Alice is a maker with little money, and Bob is the taker."""
 
     def __init__(self, service, admin, client):
@@ -57,7 +57,7 @@ async def open_venue():
         RaftbookClient("http://localhost", api_key=format_key(BOTH), transport=node.transport) as client,
     ):
         assert {report["status"] for report in await admin.submit_many(MARKETS)} == {"accepted"}
-        yield Venue(node.service, admin, client)
+        yield GuestMarket(node.service, admin, client)
 
 
 async def test_traders_quote_in_each_kind_of_market_as_far_as_their_funds_allow():

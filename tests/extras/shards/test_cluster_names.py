@@ -10,7 +10,7 @@ from raftbook.errors import ProblemError
 from raftbook.extras.shards.map_file import parse_gateway_file
 from raftbook.extras.shards.shards import ShardUpstream
 from raftbook.serving.process.node_app import NodeApp
-from tests.extras.shards.test_process import GATEWAY, Nodes, serving
+from tests.support.gateway import GATEWAY, ShardNodes, serving
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.sample_orders import ACME
 from tests.support.server import free_listener, serve, url_of
@@ -29,7 +29,7 @@ async def test_a_cluster_with_another_name_gets_nothing_until_the_map_names_it()
             async with RaftbookClient(url) as direct:
                 await direct.add_instrument({**ACME, "symbol": symbol})
             text += f'[[shards]]\nname = "{shard}"\nnodes = ["{url}"]\nsymbols = ["{symbol}"]\n'
-        links = Nodes()
+        links = ShardNodes()
         links.connect = ShardUpstream.of_shard
         gateway, url = await stack.enter_async_context(serving(parse_gateway_file(text, file="map"), links))
         client = await stack.enter_async_context(RaftbookClient(url, account="ann"))

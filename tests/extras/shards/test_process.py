@@ -1,7 +1,5 @@
 """The gateway as a server of its own: who may reach it, what it tells of itself, and shards that come while it runs."""
 
-import asyncio
-import contextlib
 import ssl
 import sys
 from datetime import UTC, datetime
@@ -14,65 +12,26 @@ from structlog.testing import capture_logs
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import SecurityConfig
 from raftbook.errors import ConfigError
-from raftbook.extras.shards.gateway import NAME, checked_address, make_server, reload, tls_of_gateway
+from raftbook.extras.shards.gateway import NAME, checked_address, reload, tls_of_gateway
 from raftbook.extras.shards.map_file import load_gateway_file, parse_gateway_file
 from raftbook.extras.shards.shards import ShardUpstream
 from raftbook.security.tls import client_context
-from raftbook.serving.process.node_app import NodeApp
 from tests.extras.shards.conftest import add_instruments
 from tests.support.certificates import make_certificates
-from tests.support.memory_node import MemoryNode, make_config
-from tests.support.server import free_listener
+from tests.support.gateway import GATEWAY, ShardNodes, serving
 from tests.support.stream_client import open_stream
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from raftbook.extras.shards.gateway import ShardGateway
-    from raftbook.extras.shards.map_file import GatewayFile
-    from raftbook.extras.shards.shard_map import Shard
-    from raftbook.security.tls import NodeTls
 
 pytestmark = pytest.mark.system
 
 NORTH = '[[shards]]\nname = "north"\ncluster = "test"\nnodes = ["http://north:1"]\nsymbols = ["ACME"]\n'
 SOUTH = '[[shards]]\nname = "south"\ncluster = "test"\nnodes = ["http://south:1"]\nsymbols = ["BETA"]\n'
-GATEWAY = '[gateway]\nname = "test"\n'
 TLS = SecurityConfig(ca_file="ca.pem", certificate_file="{id}.pem", key_file="{id}.key")
 STEPS = {"price_decimals": 2, "quantity_decimals": 0, "tick_size": "0.01", "lot_size": "1"}
 FILES = 'ca_file = "ca.pem"\ncertificate_file = "gateway.pem"\nkey_file = "gateway.key"\n'
-
-
-class Nodes:
-    """The shards' nodes, and what the gateway made to reach them."""
-
-    def __init__(self) -> None:
-        self.apps = {name: NodeApp(MemoryNode(make_config(f"{name}:1"))) for name in ("north", "south")}
-        self.connected: list[str] = []
-
-    def connect(self, shard: Shard) -> ShardUpstream:
-        self.connected.append(shard.name)
-        return ShardUpstream.of_shard(shard, transport=httpx2.ASGITransport(self.apps[shard.name]))
-
-
-@contextlib.asynccontextmanager
-async def serving(
-    file: GatewayFile, nodes: Nodes, tls: NodeTls | None = None
-) -> AsyncIterator[tuple[ShardGateway, str]]:
-    listener = free_listener()
-    host, port = listener.getsockname()
-    server, gateway = make_server(file, f"{host}:{port}", tls, nodes.connect)
-    task = asyncio.create_task(server.serve(sockets=[listener]))
-    try:
-        async with asyncio.timeout(20):
-            while not server.started:  # noqa: ASYNC110 (the server tells nobody)
-                await asyncio.sleep(0.002)
-        yield gateway, f"{'http' if tls is None else 'https'}://{host}:{port}"
-    finally:
-        server.should_exit = True
-        await task
-        await gateway.aclose()
 
 
 # ---------------------------------------------------------------- who may reach it
@@ -117,7 +76,7 @@ async def test_a_tls_gateway_admits_only_clients_with_a_client_certificate(tmp_p
     tls = tls_of_gateway(file.security, "127.0.0.1")
     assert tls is not None
     ca, certificate, key = folder.certificate_file("ca"), folder.certificate_file("desk"), folder.key_file("desk")
-    async with serving(file, Nodes(), tls) as (_, url):
+    async with serving(file, ShardNodes(), tls) as (_, url):
         async with RaftbookClient(url, ca_file=ca, certificate_file=certificate, key_file=key) as client:
             report = await client.submit({"op": "add_instrument", "symbol": "ACME", **STEPS})
             assert report["status"] == "accepted"
@@ -141,14 +100,14 @@ def test_the_gateway_refuses_to_use_a_certificate_issued_for_a_node(tmp_path: Pa
 
 async def test_no_cache_may_keep_an_answer_of_a_gateway():
     file = parse_gateway_file(GATEWAY + NORTH, file="m.toml")
-    async with serving(file, Nodes()) as (_, url), httpx2.AsyncClient(base_url=url) as http:
+    async with serving(file, ShardNodes()) as (_, url), httpx2.AsyncClient(base_url=url) as http:
         for path in ("/healthz", "/v1/instruments"):
             assert (await http.get(path)).headers["Cache-Control"] == "no-store"
 
 
 async def test_an_address_over_its_rate_limit_gets_429():
     file = parse_gateway_file(f"{GATEWAY}[limits]\naddress_requests_per_s = 2\n{NORTH}", file="m.toml")
-    async with serving(file, Nodes()) as (_, url), httpx2.AsyncClient(base_url=url) as http:
+    async with serving(file, ShardNodes()) as (_, url), httpx2.AsyncClient(base_url=url) as http:
         statuses = [(await http.get(path)).status_code for path in ("/healthz", "/made/up") * 10]
     assert statuses[0] == 200
     assert 429 in statuses
@@ -159,7 +118,7 @@ async def test_an_address_over_its_rate_limit_gets_429():
 
 async def test_the_gateway_exports_prometheus_metrics():
     async with (
-        serving(parse_gateway_file(GATEWAY + NORTH, file="m.toml"), Nodes()) as (_, url),
+        serving(parse_gateway_file(GATEWAY + NORTH, file="m.toml"), ShardNodes()) as (_, url),
         httpx2.AsyncClient(base_url=url) as http,
         open_stream(url),
     ):
@@ -178,7 +137,7 @@ async def test_the_gateway_exports_prometheus_metrics():
 async def test_a_reload_adds_a_shard_without_dropping_connections(tmp_path: Path):
     path = tmp_path / "shards.toml"
     path.write_text(GATEWAY + NORTH)
-    nodes = Nodes()
+    nodes = ShardNodes()
     async with serving(load_gateway_file(path), nodes) as (gateway, url), httpx2.AsyncClient(base_url=url) as http:
         await add_instruments(http, ["ACME"])
         async with open_stream(url) as stream:
@@ -211,7 +170,7 @@ async def test_a_reload_adds_a_shard_without_dropping_connections(tmp_path: Path
 async def test_reloading_an_invalid_file_changes_nothing(tmp_path: Path, text, words):
     path = tmp_path / "shards.toml"
     path.write_text(GATEWAY + NORTH + SOUTH)
-    nodes = Nodes()
+    nodes = ShardNodes()
     if "absent" in text:
         nodes.connect = ShardUpstream.of_shard
     async with serving(load_gateway_file(path), nodes) as (gateway, url), httpx2.AsyncClient(base_url=url) as http:
@@ -236,6 +195,6 @@ async def test_a_reload_picks_up_a_renewed_certificate(tmp_path: Path):
     assert tls is not None
     before = tls.expires_at
     folder.renew(NAME, hosts=None, now=datetime.now(UTC), days=500)
-    async with serving(file, Nodes(), tls) as (gateway, _):
+    async with serving(file, ShardNodes(), tls) as (gateway, _):
         reload(gateway, str(path), tls)
     assert tls.expires_at > before

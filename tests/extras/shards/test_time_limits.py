@@ -36,7 +36,7 @@ CANCEL = {"op": "cancel", "account": "alice", "order_id": 1}
 
 
 @dataclass
-class Venue:
+class FreezingShards:
     node: MemoryNode
     link: TcpProxy
     http: httpx2.AsyncClient = field(init=False)
@@ -76,7 +76,7 @@ async def venue(monkeypatch):
     async with AsyncExitStack() as opened:
         listener = free_listener()
         link = opened.enter_context(TcpProxy(0, listener.getsockname()[1]))
-        venue = Venue(MemoryNode(make_config(f"127.0.0.1:{link.listen_port}")), link)
+        venue = FreezingShards(MemoryNode(make_config(f"127.0.0.1:{link.listen_port}")), link)
         assert time.time_ns() - venue.node.log_time_now > 3600e9
         monkeypatch.setattr(authentication, "steady_ns", lambda: venue.now_ns)
         for module in (channel, upstream, shards):

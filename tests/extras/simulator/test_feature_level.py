@@ -1,7 +1,5 @@
 """The feature level of new clusters, and how it is raised in those from before there were levels."""
 
-from contextlib import contextmanager
-
 import pytest
 
 from raftbook.errors import BusyError, NotEnabledError
@@ -10,27 +8,8 @@ from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.commands import AddNode, NewList, NewOrder, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL, ListType, Number, OrderType, Side, TimeInForce
 from tests.extras.simulator.markets import acme_cluster
+from tests.support.cluster.simulated import FOUNDERS, new_cluster, old_cluster
 from tests.tiers import seeds
-
-FOUNDERS = [AddNode(f"n{number}", f"n{number}:7000", f"n{number}:8000", is_voter=True) for number in (1, 2, 3)]
-
-
-def new_cluster(seed=1):
-    return acme_cluster(seed, founders=tuple(map(encode_command, FOUNDERS)), start=False)
-
-
-@contextmanager
-def old_cluster(seed=1):
-    """It was founded by an earlier release. Its nodes run this one."""
-    with new_cluster(seed) as cluster:
-        for node in cluster.nodes.values():
-            node.newest_level = 1
-            node.start()
-        cluster.wait(lambda: all(node.state.exchange.instruments for node in cluster.running))
-        for node in cluster.nodes.values():
-            node.newest_level = NEWEST_LEVEL
-            node.restart()
-        yield cluster
 
 
 def nodes_of(node):

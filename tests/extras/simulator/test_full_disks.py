@@ -7,9 +7,9 @@ from raftbook.errors import StorageFullError
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.settings import ClusterSettings
 from raftbook.vocabulary.types import Side
-from tests.cluster.replication.test_raft_node import Recorder
 from tests.engine.exchanges import limit
 from tests.extras.simulator.markets import acme_cluster
+from tests.support.cluster.simulated import Recorder, empty, fill, hears_that_full
 from tests.tiers import seeds
 
 RAW_COMMAND = b"no command, and so refused by every node alike"
@@ -17,25 +17,6 @@ RAW_COMMAND = b"no command, and so refused by every node alike"
 
 def make_cluster(seed=1, **settings):
     return SimulatedCluster(seed=seed, settings=ClusterSettings(**settings))
-
-
-def fill(cluster, *nodes, spare_bytes=0):
-    """Others leave just so much, and the members notice."""
-    for node in nodes:
-        node.disk.capacity_bytes = node.disk.used_bytes() + spare_bytes
-    cluster.wait(lambda: all(node.member.storage_full for node in nodes))
-
-
-def empty(cluster, *nodes):
-    for node in nodes:
-        node.disk.capacity_bytes = None
-    cluster.wait(lambda: not any(node.member.storage_full for node in nodes))
-
-
-def hears_that_full(node, *full):
-    return all(other.node_id in node.member.heard for other in full) and all(
-        node.member.heard[other.node_id].report.storage_full for other in full
-    )
 
 
 def propose(leader, count=20):

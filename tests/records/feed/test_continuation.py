@@ -34,7 +34,7 @@ def _short_steps(monkeypatch):
     monkeypatch.setattr(delivery, "MERGED_STEP_EVENTS", 20)
 
 
-class Node:
+class FedState:
     """A state machine and its feed."""
 
     def __init__(self, machine: StateMachine, events_kept: int) -> None:
@@ -68,7 +68,7 @@ class Subscriber:
         self._interval_s = interval_s
         self._position: int | None = None
 
-    def listen(self, node: Node, numbers: Random) -> bool:
+    def listen(self, node: FedState, numbers: Random) -> bool:
         """True where it has heard everything; False where it was cut off on the way."""
         group = node.group(self.channel, self._encoding, self._interval_s)
         head = self.channel.head(node.feed)
@@ -170,7 +170,7 @@ def assert_names_nobody_else(event, account: str) -> None:
 def live(seed: int) -> Counter[str]:
     numbers = Random(f"feed {seed}")
     flow = DenseFlow(numbers)
-    first, second = Node(StateMachine(), ALL_EVENTS), Node(StateMachine(), FEW_EVENTS)
+    first, second = FedState(StateMachine(), ALL_EVENTS), FedState(StateMachine(), FEW_EVENTS)
     trades: dict[str, list[Trade]] = {symbol: [] for symbol in SYMBOLS}
     everybody = subscribers(numbers)
     seen: Counter[str] = Counter()
@@ -223,7 +223,7 @@ def test_a_feed_resumed_from_any_retained_sequence_number_gives_identical_messag
     """Byte for byte, from every sequence, also in the middle of an entry, and also where nobody listened."""
     numbers = Random("every position")
     flow = DenseFlow(numbers)
-    at_once, unheard = nodes = Node(StateMachine(), ALL_EVENTS), Node(StateMachine(), ALL_EVENTS)
+    at_once, unheard = nodes = FedState(StateMachine(), ALL_EVENTS), FedState(StateMachine(), ALL_EVENTS)
     channels = [MarketChannel(name, symbol) for name in ("book", "l3", "trades") for symbol in SYMBOLS]
     now, submitted, commands = flow.first_moment, 0, flow.instruments()
     for index in range(1, 120):

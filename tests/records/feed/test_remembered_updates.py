@@ -23,7 +23,7 @@ from raftbook.vocabulary.commands import Tick
 KEPT = 100
 
 
-class Venue:
+class FedMarket:
     """A market of one instrument, and a feed of it."""
 
     def __init__(self) -> None:
@@ -63,8 +63,8 @@ class Venue:
 
 
 @pytest.fixture
-def venue() -> Venue:
-    return Venue()
+def venue() -> FedMarket:
+    return FedMarket()
 
 
 @pytest.fixture

@@ -23,9 +23,9 @@ from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.types import DAY_NS, Side, fine_units
 from tests.records.history.money_market import ACCOUNTS, MoneyFlow, adjusted_market
 from tests.records.history.played import START_NS, Played
-from tests.records.history.test_index import pack
-from tests.records.history.test_ledger import WHOLE, deep_tree, holdings_of, lines_of, live, true_ledgers  # noqa: F401
 from tests.support.direct_history import answered
+from tests.support.history.blocks import pack
+from tests.support.history.ledgers import WHOLE, deep_tree, holdings_of, lines_of, live, true_ledgers  # noqa: F401
 
 pytestmark = pytest.mark.xdist_group("history")
 

@@ -11,7 +11,7 @@ from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Fault, FileEnd, SpaceUsed
 from tests.records.history.played import Played
 from tests.records.history.process_ends import told_of
-from tests.records.history.test_keeping import TRADES, Node
+from tests.support.history.keeping import TRADES, Node
 from tests.support.small_file_system import fill, small_file_system
 
 

@@ -15,7 +15,6 @@ from hypothesis import strategies as st
 from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import without_details
 from raftbook.records.history import block_table, retention, sections, sqlite_file
-from raftbook.records.history import blocks as blocks_module
 from raftbook.records.history.blocks import decompress, read_fresh
 from raftbook.records.history.items import ACCEPTED, place_of
 from raftbook.records.history.lookups import (
@@ -32,7 +31,6 @@ from raftbook.records.history.lookups import (
     FindWindows,
     FoundItem,
 )
-from raftbook.records.history.search.answering import answer
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
@@ -41,6 +39,7 @@ from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side, TransferTy
 from tests.records.history.earlier_file import OPENING, write_earlier_file
 from tests.records.history.played import ACCOUNTS, START_NS, SYMBOLS, Played
 from tests.support.direct_history import answered
+from tests.support.history.blocks import pack, work_of
 
 ENTRIES = 300
 ENDED = (OrderStatus.FILLED, OrderStatus.CANCELED, OrderStatus.EXPIRED)
@@ -61,11 +60,6 @@ def deep_tree():
 @cache
 def market() -> Played:
     return Played(seed=11, entries=ENTRIES - 1, backed=("COIN",))
-
-
-def pack(store: Store) -> None:
-    while not store.upkeep.is_packed:
-        store.upkeep.pack()
 
 
 @pytest.mark.wide
@@ -433,18 +427,6 @@ def long_questions(trade_count: int) -> list:
         FindItems(trade_count // 2, trade_count // 2 + 5),
         FindChecksum(trade_count // 2, trade_count // 2 + 5),
     ]
-
-
-def work_of(store: Store, question, monkeypatch) -> tuple[int, int]:
-    """The blocks that are unpacked, and the instructions that SQLite runs. Each row that it reads takes some."""
-    blocks, instructions = [], []
-    inflate = blocks_module.inflate
-    with closing(store.open_reader()) as reader, monkeypatch.context() as patch:
-        patch.setattr(blocks_module, "inflate", lambda raw: blocks.append(None) or inflate(raw))
-        reader.connection.set_progress_handler(lambda: instructions.append(None), 1)
-        for _ in answer(reader, question):
-            pass
-    return len(blocks), len(instructions)
 
 
 @pytest.mark.campaign

@@ -6,14 +6,11 @@ from contextlib import closing, contextmanager
 from types import SimpleNamespace
 
 import pytest
-from msgspec.structs import replace
 
 from raftbook.basics.file_names import HISTORY_NAME
 from raftbook.records.history import block_table, retention, sqlite_file
-from raftbook.records.history.blocks import compress
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.head import read_extent
-from raftbook.records.history.lookups import Find, Items
 from raftbook.records.history.proofs import Proof
 from raftbook.records.history.sqlite_file import open_to_read
 from raftbook.records.history.store import Store
@@ -22,28 +19,19 @@ from raftbook.records.history.worker.messages import (
     AgreedTime,
     Ask,
     Confirmed,
-    Evidence,
     FileEnd,
-    Frames,
     JobResult,
-    Missing,
     Notice,
-    Settings,
-    Supply,
     Sync,
     Synced,
-    decode_from_history,
     frame,
 )
-from raftbook.records.history.worker.process import HistoryProcess
 from raftbook.vocabulary.types import DAY_NS
 from tests.records.history.played import Played
 from tests.records.history.process_ends import digest_at, told_of
 from tests.support.direct_history import answered
+from tests.support.history.keeping import END, TRADES, Node
 from tests.support.small_file_system import fill, free_bytes, small_file_system
-
-TRADES = Find("trades", 100_000)
-END = 200
 
 
 @pytest.fixture(autouse=True)
@@ -57,57 +45,6 @@ def small_blocks(monkeypatch):
 @pytest.fixture(scope="module")
 def played():
     return Played(seed=3, entries=END - 1)
-
-
-class Node:
-    """A single node whose log is compacted. In its log, the entry at each index has the command with that sequence."""
-
-    def __init__(self, folder, played, *, watermarks=None, is_final=True, **settings):
-        self.heard, self.now, self.folder, self.played = [], 0.0, folder, played
-        self.watermarks, self._is_final = {"n1.1": END} if watermarks is None else watermarks, is_final
-        settings = replace(Settings(str(folder), False, 1 << 22, 0, 0), **settings)
-        self.process = HistoryProcess(self._hear, settings, played.terms, lambda: self.now)
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        self.process.close()
-
-    def _hear(self, data):
-        (message,) = map(decode_from_history, Frames().feed(data))
-        self.heard.append(message)
-        if isinstance(message, FileEnd):
-            beginnings = [(END if self._is_final else 0, b"?")]
-            self.process.receive(frame(Evidence(message, beginnings, [], self._is_final, False, self.watermarks)))
-        elif isinstance(message, Missing):
-            nothing = Items(message.up_to + 1, message.up_to, 0, compress([]))
-            self.process.receive(frame(Supply(message, nothing, self.watermarks)))
-
-    def say(self, *messages, seconds=1):
-        self.process.receive(b"".join(map(frame, messages)))
-        for _ in range(seconds):
-            self.now += 1.1
-            assert any(not self.process.run_slice() for _ in range(10_000)), "the history never rests"
-
-    def trade(self, after, up_to, *, has_proofs=True):
-        for index in range(after + 10, up_to + 1, 10):
-            proof = Proof("n1.1", index, index) if has_proofs else None
-            self.say(replace(told_of(self.played, index - 10, index), proof=proof))
-
-    def start_at_end(self):
-        self.say(told_of(self.played, END, END), seconds=3)
-
-    def last(self, kind):
-        return [message for message in self.heard if isinstance(message, kind)][-1]
-
-    @property
-    def extent(self):
-        return self.process._file.store.extent
-
-    @property
-    def trade_count(self):
-        return len(answered(self.process._file.store, TRADES).answers)
 
 
 def trades_up_to(played, index):

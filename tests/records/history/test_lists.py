@@ -15,8 +15,8 @@ from raftbook.vocabulary.commands import ReplaceOrder
 from raftbook.vocabulary.types import Number, OrderStatus, Reason
 from tests.engine.script_commands import parse_command
 from tests.records.history.money_market import money_market
-from tests.records.history.test_questions import fills_of, order_of, pages, trade_of
 from tests.support.direct_history import answered
+from tests.support.history.questions import fills_of, order_of, pages, trade_of
 from tests.support.memory_node import MemoryNode
 
 

@@ -18,8 +18,6 @@ from raftbook.records.history import block_table, retention
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.items import ACCEPTED, PREVENTED, decode_match, decode_order_event, place_of
 from raftbook.records.history.lookups import (
-    CLOSES,
-    TAKER,
     Find,
     FindAcceptances,
     FindAggregates,
@@ -34,12 +32,12 @@ from raftbook.records.history.lookups import (
 )
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
-from raftbook.vocabulary.codes import ORDER_FILLED
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain, kind_of
-from raftbook.vocabulary.events import OrderEvent, OrderFilled, Trade
+from raftbook.vocabulary.events import OrderEvent, Trade
 from raftbook.vocabulary.types import DAY_NS, EventKind, OrderStatus, Reason, SelfTradePrevention, Side
 from tests.records.history.played import Played
 from tests.support.direct_history import answered, take_in
+from tests.support.history.questions import fills_of, order_of, pages, trade_of
 
 MINUTE_NS = 60 * 10**9
 SMALL_BLOCK = 24
@@ -82,47 +80,6 @@ def opened(folder, played: Played, name="history.sqlite") -> Store:
         if index % 3 == 0:
             store.upkeep.pack()
     return store
-
-
-def pages(store, question: Find):
-    """All answers, page by page; and that no page is longer than it may be."""
-    found = []
-    while True:
-        page = answered(store, question)
-        assert len(page.answers) <= question.limit
-        found += page.answers
-        if page.cursor is None:
-            return found
-        assert len(page.answers) == question.limit
-        question = msgspec.structs.replace(question, cursor=page.cursor)
-
-
-def trade_of(answer) -> Trade:
-    return msgspec.msgpack.decode(answer.item, type=Trade)
-
-
-def order_of(answer):
-    kind = OrderFilled if kind_of(answer.item) == ORDER_FILLED else OrderEvent
-    event = msgspec.msgpack.decode(answer.item, type=kind)
-    return event.log_index, answer.note, event.order
-
-
-def fills_of(played, *, accounts=None, symbol=None, order_id=None):
-    """(trade, note) by the exchange's own word on which orders were filled in which entry."""
-    closing = {}
-    for trade in played.trades:
-        for own_id in (trade.maker_order_id, trade.taker_order_id):
-            closing[own_id] = trade.trade_id
-    filled = {ended.order.order_id for ended in played.ended if ended.order.status is OrderStatus.FILLED}
-    return [
-        (trade, note | (CLOSES if own_id in filled and closing[own_id] == trade.trade_id else 0))
-        for trade in played.trades
-        for note, account, own_id in (
-            (0, trade.maker_account, trade.maker_order_id),
-            (TAKER, trade.taker_account, trade.taker_order_id),
-        )
-        if (accounts is None or account in accounts) and symbol in (None, trade.symbol) and order_id in (None, own_id)
-    ]
 
 
 @pytest.mark.parametrize("limit", [1, 7, 10_000])

@@ -7,7 +7,7 @@ import httpx2
 import pytest
 
 from raftbook.serving.process.node_app import NodeApp
-from tests.support.keyed_venue import ADMIN, ALICE, BOB, Venue, config_with_keys, venue_of
+from tests.support.keyed_venue import ADMIN, ALICE, BOB, KeyedVenue, config_with_keys, venue_of
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.openapi_check import OpenApiCheck
 from tests.support.sample_orders import ACME, sell
@@ -57,25 +57,25 @@ async def http(service: MemoryNode) -> AsyncIterator[httpx2.AsyncClient]:
 
 
 @pytest.fixture
-async def venue() -> Venue:
+async def venue() -> KeyedVenue:
     """A node that requires keys."""
     return await venue_of(config_with_keys())
 
 
 @pytest.fixture
-async def alice(venue: Venue) -> AsyncIterator[httpx2.AsyncClient]:
+async def alice(venue: KeyedVenue) -> AsyncIterator[httpx2.AsyncClient]:
     async with venue.client(ALICE) as client:
         yield client
 
 
 @pytest.fixture
-async def bob(venue: Venue) -> AsyncIterator[httpx2.AsyncClient]:
+async def bob(venue: KeyedVenue) -> AsyncIterator[httpx2.AsyncClient]:
     async with venue.client(BOB) as client:
         yield client
 
 
 @pytest.fixture
-async def admin(venue: Venue) -> AsyncIterator[httpx2.AsyncClient]:
+async def admin(venue: KeyedVenue) -> AsyncIterator[httpx2.AsyncClient]:
     async with venue.client(ADMIN) as client:
         yield client
 

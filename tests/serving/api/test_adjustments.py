@@ -12,10 +12,10 @@ from raftbook.records.history.extent import Extent
 from raftbook.serving.server.formats import slices
 from raftbook.serving.service import trade_terms
 from tests.serving.api.conftest import open_market
-from tests.serving.api.test_venue import NEXT, enter, read
 from tests.support.contracts import CONTRACTS, RACE, trade
 from tests.support.large_reads import read_by_children
 from tests.support.memory_node import MemoryNode, make_config
+from tests.support.serving.venue import NEXT, enter, read
 
 WHY = {"explanation": "mistyped"}
 DIVIDEND = {"op": "pay_dividend", "asset": "USD", "amount": "0.01", "paid_asset": "USD", "from_account": "bob"}

@@ -6,8 +6,8 @@ from raftbook.records.feed.accounts import is_public
 from raftbook.vocabulary import encode_command
 from raftbook.vocabulary.types import EventKind
 from tests.engine.script_commands import parse_command
-from tests.serving.api.stream.test_binary import ERROR, binary
 from tests.support.keyed_venue import ADMIN, ALICE, assert_refused, config_with_keys, stream_of, venue_of
+from tests.support.serving.binary import ERROR, binary
 
 OPENING = (
     "asset USD decimals=2",

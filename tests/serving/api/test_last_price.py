@@ -5,8 +5,8 @@ import pytest
 from raftbook.queries import markets
 from raftbook.serving.service import other_trades
 from tests.engine.script_commands import parse_command
-from tests.engine.test_broken_trades import trade_at
 from tests.serving.api.conftest import open_market
+from tests.support.engine.broken_trades import trade_at
 from tests.support.memory_node import MemoryNode
 
 

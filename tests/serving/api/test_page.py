@@ -1,7 +1,5 @@
 """The page's files, and which pages may call a node."""
 
-import base64
-import hashlib
 import re
 from typing import TYPE_CHECKING
 from urllib.parse import urljoin
@@ -9,28 +7,20 @@ from urllib.parse import urljoin
 import pytest
 
 from raftbook.cluster.config.cluster import SecurityConfig
-from raftbook.serving.api.page import content_security_policy, load_assets
+from raftbook.serving.api.page import content_security_policy
 from raftbook.serving.server.conversation import IS_HANDSHAKE
 from raftbook.serving.server.origins import AllowedOrigins, OnlyOwnPages
 from tests.support.raw_http import answer_to, serving
+from tests.support.serving.venue import ASSETS, own_scripts
 
 if TYPE_CHECKING:
     import httpx2
 
     from raftbook.cluster.node.service import NodeService
 
-ASSETS = load_assets()
-
 
 def own_origin(service: NodeService) -> str:
     return f"http://{service.config.nodes[0].api_address}"
-
-
-def own_scripts(page: httpx2.Response) -> str:
-    """The sources that a page's policy must allow: the node's files, and the page's only inline script."""
-    (inline,) = re.findall(b"<script>(.*?)</script>", page.content, re.DOTALL)
-    assert inline == ASSETS["frame/load_failure.js"].body
-    return f"'self' 'sha256-{base64.b64encode(hashlib.sha256(inline).digest()).decode()}'"
 
 
 # --- Files -----------------------------------------------------------------------------------------------------------

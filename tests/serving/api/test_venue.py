@@ -12,20 +12,9 @@ from tests.serving.api.conftest import open_market
 from tests.support.contracts import CONTRACTS, XETRA, trade
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import order
+from tests.support.serving.venue import NEXT, enter, read
 
-NEXT = "Raftbook-Next-Cursor"
 SCHEDULE = "/v1/instruments/ACME/schedule"
-
-
-async def enter(http, *commands):
-    reports = (await http.post("/v1/commands", json=commands)).json()
-    assert [report.get("reason") for report in reports] == [None] * len(commands)
-
-
-async def read(http, path, **parameters):
-    response = await http.get(path, params=parameters)
-    assert response.status_code == 200, response.text
-    return response.json()
 
 
 async def test_a_schedule_gets_time_zone_offsets_and_lists_its_next_steps(http, service):

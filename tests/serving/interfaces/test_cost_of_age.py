@@ -17,10 +17,10 @@ from raftbook.serving.api.http.endpoint import EndpointRoute
 from raftbook.serving.api.stream.requests import _CHANNEL
 from raftbook.serving.server.formats.long_lists import PART_ROWS
 from tests.extras.binance.signing import Trader
-from tests.serving.interfaces.test_cost_of_reads import IN_PATHS, QUERIES, UNKNOWN, market, status_of
 from tests.support.contracts import CONTRACTS, RACE
 from tests.support.old_venue import add_ended, named_trade
 from tests.support.server import serve, with_binance
+from tests.support.serving.reads import IN_PATHS, QUERIES, UNKNOWN, market, status_of
 from tests.support.stream_client import open_stream
 
 FEW = PART_ROWS // 10 + 1

@@ -23,7 +23,7 @@ from tests.serving.interfaces.traders import (
     UNKNOWN,
     V1_INTERFACES,
 )
-from tests.support.fix_venue import Venue
+from tests.support.fix_venue import FixVenue
 from tests.support.keyed_venue import ALICE, ALICES_READER, KEYS, config_with_keys
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.money import MONEY
@@ -255,7 +255,7 @@ async def over_websocket(path, service):
 @asynccontextmanager
 async def over_fix(service):
     """As `over_websocket`. FIX has no codes, and only the node's log has the reason."""
-    async with Venue(node=service) as venue:
+    async with FixVenue(node=service) as venue:
         client = await venue.log_on()
         await client.ask(f"35=V|262={'x' * 250}|263=1|264=0|267=1|269=0|146=1|55=SPOT")
         (connection,) = venue.server.server_state.connections

@@ -8,7 +8,7 @@ from tests.engine.script_commands import parse_command
 from tests.extras.binance.conftest import open_market
 from tests.extras.binance.signing import Trader, done, refused
 from tests.support.fix_text import has
-from tests.support.fix_venue import Venue
+from tests.support.fix_venue import FixVenue
 from tests.support.memory_node import MemoryNode
 
 ORDERS = 1_100
@@ -43,7 +43,7 @@ async def test_at_level_5_a_binance_client_gets_an_error_instead_of_an_incomplet
 
 @pytest.mark.wide
 async def test_a_fix_client_gets_the_count_and_a_report_for_each_order():
-    async with Venue() as venue:
+    async with FixVenue() as venue:
         client = await venue.log_on(target="RAFTBOOK")
         await client.ask(*(f"35=D|11=a{number}|55=ACME|54=1|40=2|44=1|38=1|59=1" for number in range(ORDERS)))
         answers = await client.ask("35=q|11=q|530=7")

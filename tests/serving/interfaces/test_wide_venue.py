@@ -20,10 +20,10 @@ from raftbook.serving.api.http.accounts import SLICE_ACCOUNTS
 from raftbook.serving.api.venue import holdings
 from raftbook.serving.server.formats import slices
 from raftbook.vocabulary.codes import ENDED
-from tests.serving.interfaces.test_cost_of_reads import counted
 from tests.support.keyed_venue import venue_of
 from tests.support.memory_node import make_config
 from tests.support.money import take_back
+from tests.support.serving.reads import counted
 
 ASSETS = ("USD", "EUR", "A", "B", "C", "D")
 NAMES = ("ann", "ben", "cy")

@@ -18,7 +18,7 @@ from tests.extras.binance.signing import Trader
 from tests.extras.binance.ws_client import WsClient
 from tests.support.api_keys import KeyAuth, headers_for
 from tests.support.fix_text import has
-from tests.support.fix_venue import Venue
+from tests.support.fix_venue import FixVenue
 from tests.support.server import serve, with_binance
 from tests.support.stream_client import open_stream
 
@@ -211,16 +211,16 @@ class Fix:
 
     WAITS_FOR_ROOM = True
 
-    def __init__(self, venue: Venue, key: ApiKey, wait_s: float) -> None:
+    def __init__(self, venue: FixVenue, key: ApiKey, wait_s: float) -> None:
         self._venue, self._key, self._wait_s = venue, key, wait_s
 
     @staticmethod
     def serve(service):
-        return Venue(node=service)
+        return FixVenue(node=service)
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, venue: Venue, _service, key: ApiKey, wait_s: float):
+    async def open(cls, venue: FixVenue, _service, key: ApiKey, wait_s: float):
         interface = cls(venue, key, wait_s)
         await interface._log_on()
         yield interface

@@ -9,7 +9,7 @@ import pytest
 
 from raftbook.client import RaftbookClient
 from raftbook.extras.local_cluster.local_cluster import LocalCluster
-from tests.test_architecture import EXTRAS, within
+from tests.support.sources import EXTRAS, within
 
 ROSTER_ENDPOINT = {
     "raftbook.extras",

@@ -20,9 +20,9 @@ from raftbook.serving.process.node import (
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.serving.server import server as http_server
 from raftbook.serving.server.http_protocol import QUIET_S
-from tests.serving.server.test_leaving import serving
 from tests.support.memory_node import MemoryNode, make_config
 from tests.support.server import serve, url_of
+from tests.support.serving.leaving import serving
 from tests.support.stream_client import open_stream
 from tests.support.waiting import until
 

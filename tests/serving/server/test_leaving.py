@@ -1,7 +1,6 @@
 """How a node's HTTP server leaves: what a client could send before it knew is answered, and subscribers are told."""
 
 import asyncio
-import contextlib
 import socket
 import time
 from typing import TYPE_CHECKING
@@ -11,36 +10,19 @@ import uvloop
 
 from raftbook.cluster.config.cluster import LimitsConfig
 from raftbook.formats.json import command_from_fields
-from raftbook.serving.process.node_app import server_of
 from raftbook.serving.server import server as http_server
 from raftbook.serving.server.server import BoundedServer
 from tests.support.memory_node import MemoryNode
 from tests.support.sample_orders import ACME, order
-from tests.support.server import connected_to, free_listener, url_of
+from tests.support.server import connected_to, url_of
+from tests.support.serving.leaving import serving
 from tests.support.stream_client import open_deaf_stream, open_stream
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    pass
 
 REQUEST = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n"
 LAST_WORDS = b"\r\nconnection: close\r\n"
-
-
-@contextlib.asynccontextmanager
-async def serving(
-    service: MemoryNode | None = None,
-) -> AsyncIterator[tuple[BoundedServer, socket.socket]]:
-    listener = free_listener()
-    server = server_of(service or MemoryNode())
-    task = asyncio.create_task(server.serve(sockets=[listener]))
-    try:
-        async with asyncio.timeout(20):
-            while not server.started:  # noqa: ASYNC110 (the server tells nobody)
-                await asyncio.sleep(0.002)
-            yield server, listener
-    finally:
-        server.should_exit = True
-        await task
 
 
 async def leave_early(server: BoundedServer) -> None:

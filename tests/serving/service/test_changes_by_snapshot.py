@@ -12,7 +12,7 @@ from raftbook.vocabulary.commands import TABLE, RevokeKey
 from raftbook.vocabulary.types import NEWEST_LEVEL, Role
 from tests.support.api_keys import creation_of, key_of, public_key_of
 from tests.support.contracts import CONTRACTS, RACE, XETRA, trade
-from tests.support.fix_venue import Venue as FixVenue
+from tests.support.fix_venue import FixVenue
 from tests.support.keyed_venue import ADMIN, ALICE, BOB, config_with_keys, stream_of, venue_of
 from tests.support.sample_orders import ACME, bracket, order, sell
 

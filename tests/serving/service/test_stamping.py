@@ -34,7 +34,7 @@ def signed_in(*accounts):
     return caller
 
 
-class Node:
+class StampTaker:
     def __init__(self):
         self.takes_stamps, self.log_time_now = True, 0
         self.state = StateMachine()
@@ -54,7 +54,7 @@ class Node:
 
 @pytest.fixture
 def node():
-    return Node()
+    return StampTaker()
 
 
 def test_the_name_derived_for_a_sender_stays_the_same_across_releases(node):

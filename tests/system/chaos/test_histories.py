@@ -11,7 +11,7 @@ from raftbook.extras.local_cluster.local_cluster import funded_market
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
 from tests.support.sqlite_shell import recover_as_documented, require_sqlite
 from tests.support.waiting import until
-from tests.system.chaos.histories import COPY, FAULTS, LIMITS, PATIENCE_S, RESTORE, Venue, draw_plan, live
+from tests.system.chaos.histories import COPY, FAULTS, LIMITS, PATIENCE_S, RESTORE, RememberedTrades, draw_plan, live
 
 pytestmark = pytest.mark.campaign
 
@@ -52,7 +52,7 @@ async def test_the_alert_for_a_corrupt_sqlite_file_names_a_recovery_method_that_
     with PreparedCluster(tmp_path, node_count=1, limits=LIMITS, **funded_market(["ann", "bob"])) as cluster:
         await cluster.start_and_elect()
         async with cluster.http_client(timeout=DEADLINE_S) as client:
-            venue = Venue(cluster, client, Random(1))
+            venue = RememberedTrades(cluster, client, Random(1))
             await venue.trade(20, pairs=150)
             await venue.check()
             backup = await venue.back_up("n1") if way == "backup" else None

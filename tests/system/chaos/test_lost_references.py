@@ -19,14 +19,14 @@ from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import HistoryConfig, LimitsConfig
 from raftbook.errors import RaftbookError
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
+from tests.support.processes.commands import run
+from tests.support.processes.payments import begin_with_a_tiny_table, children_of
 from tests.support.waiting import until
-from tests.system.chaos.test_payments import begin_with_a_tiny_table, children_of
-from tests.system.test_restore import run
 
 pytestmark = pytest.mark.campaign
 
 
-class Venue:
+class PayingCluster:
     def __init__(self, cluster, client, draw):
         self.cluster, self.client, self.draw, self.probes = cluster, client, draw, count()
         self.paid = []
@@ -92,7 +92,7 @@ async def test_no_payment_counts_twice_unless_it_was_waived(tmp_path):
         begin_with_a_tiny_table(cluster, draw)
         await cluster.start_and_elect()
         async with RaftbookClient([*cluster.urls.values()]) as client:
-            venue = Venue(cluster, client, draw)
+            venue = PayingCluster(cluster, client, draw)
             await client.add_asset("USD", 0)
             with with_index(cluster, "n1") as index:
                 older_rows = index.execute("SELECT * FROM buckets WHERE number >= 0").fetchall()

@@ -9,27 +9,20 @@ import shutil
 import signal
 import time
 from collections import Counter
-from contextlib import closing, suppress
+from contextlib import suppress
 from decimal import Decimal
 from itertools import count, groupby
-from pathlib import Path
 from random import Random
 
 import pytest
 
-from raftbook.basics.file_names import HISTORY_PATH
 from raftbook.client import RaftbookClient
 from raftbook.cluster.config.cluster import LimitsConfig
-from raftbook.cluster.member.storage_folder import StorageFolder
-from raftbook.cluster.replication.network.binding import new_cluster_id
 from raftbook.errors import RaftbookError
 from raftbook.extras.simulator.ledger_workload import LedgerFlow
-from raftbook.records.history.store import Store
-from raftbook.state_machine import StateMachine
-from raftbook.vocabulary import RawRun, encode_command, encode_entry
-from raftbook.vocabulary.commands import RaiseLevel, WaiveReferences
-from raftbook.vocabulary.types import CONFIGURATION_ORIGIN, NEWEST_LEVEL
+from raftbook.vocabulary.commands import WaiveReferences
 from tests.support.prepared_processes import DEADLINE_S, PreparedCluster
+from tests.support.processes.payments import begin_with_a_tiny_table, children_of
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.campaign
@@ -38,37 +31,12 @@ ACCOUNTS = ("ann", "bob", "cat")
 FAULTS = ("kill", "kill all", "lag", "lose the history", "lose the disk")
 
 
-def begin_with_a_tiny_table(cluster, draw):
-    """No setting makes the table smaller, so the nodes begin with such a snapshot."""
-    state, voters, cluster_id = StateMachine(), tuple(cluster.node_ids), new_cluster_id(draw)
-    state.exchange.registry.closed.kept = 1
-    founding = map(encode_command, [RaiseLevel(NEWEST_LEVEL), *(node.to_command() for node in cluster.config.nodes)])
-    state.apply(1, encode_entry(time.time_ns(), [RawRun(CONFIGURATION_ORIGIN, 1, tuple(founding))]))
-    state.advance(1, voters, cluster_id)
-    for node_id in voters:
-        folder = cluster.data_folder(node_id)
-        with closing(StorageFolder.open(folder, cluster.config.cluster.name, node_id, "os")) as storage:
-            storage.snapshots.write(1, 1, state.to_snapshot())
-            storage.snapshots.adopt(1, 1)
-            storage.journal.reset(1, 1, voters)
-            storage.wal.record_voter(True)
-            storage.begin_anew(cluster_id, voters)
-        (folder / HISTORY_PATH).parent.mkdir()
-        with closing(Store(folder / HISTORY_PATH, is_durable=False)) as store:
-            store.add(1, [], state.chain_digest)
-
-
 async def keep_paying(client, flow, reports):
     while True:
         commands = [one for _ in range(5) if not isinstance(one := flow.command(time.time_ns()), WaiveReferences)]
         with suppress(RaftbookError):  # The flow repeats some of these later, as an app would.
             reports += await client.submit_many(commands, wait_s=2)
         await asyncio.sleep(0.02)
-
-
-def children_of(process_id):
-    files = Path(f"/proc/{process_id}/task").glob("*/children")
-    return [int(child) for file in files for child in file.read_text().split()]
 
 
 async def suffer(cluster, fault, node_id):

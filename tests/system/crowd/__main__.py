@@ -28,7 +28,7 @@ from tests.support.api_keys import key_of, public_key_of
 from tests.support.waiting import until
 from tests.system.chaos.capabilities import command_in_namespaces, is_in_namespaces
 from tests.system.crowd.own_address import dial_from
-from tests.system.crowd.venue import HOSTS, NODE_URLS, OUTSIDE, PUBLIC_URL, Venue
+from tests.system.crowd.venue import HOSTS, NODE_URLS, OUTSIDE, PUBLIC_URL, CrowdVenue
 
 EVERY_S, DEADLINE_S = 5.0, 60.0
 PER_BOOK = 10
@@ -55,7 +55,7 @@ class Participant:
         report = await admin.submit({"op": "create_key", "public_key": public_key_of(key), **fields})
         assert report["status"] == "accepted", report
 
-    async def arrive(self, venue: Venue, stack: AsyncExitStack, url: str, *, has_instance: bool) -> None:
+    async def arrive(self, venue: CrowdVenue, stack: AsyncExitStack, url: str, *, has_instance: bool) -> None:
         if has_instance:
             listen, key_file = f"127.0.0.1:{FIRST_INSTANCE_PORT + self.number}", venue.folder / f"{self.name}.key"
             key_file.write_text(self.key)
@@ -89,7 +89,7 @@ class Participant:
         return time.monotonic()
 
 
-async def fail_over(venue: Venue, admin: RaftbookClient, crowd: list[Participant]) -> None:
+async def fail_over(venue: CrowdVenue, admin: RaftbookClient, crowd: list[Participant]) -> None:
     victim = max(HOSTS, key=venue.connections_of)
     await admin.transfer_leader(victim)
     steady = asyncio.gather(*(one.trade(slot * EVERY_S / len(crowd)) for slot, one in enumerate(crowd * 3)))
@@ -103,7 +103,7 @@ async def fail_over(venue: Venue, admin: RaftbookClient, crowd: list[Participant
     await steady
 
 
-async def run(venue: Venue, options: argparse.Namespace) -> bool:
+async def run(venue: CrowdVenue, options: argparse.Namespace) -> bool:
     """Returns whether each order was accepted, and ran once."""
     outcomes: Counter[str] = Counter()
     crowd = [Participant(number, outcomes) for number in range(options.count)]
@@ -144,7 +144,7 @@ def main() -> int:
         os.execvp(command[0], command)
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    with TemporaryDirectory(ignore_cleanup_errors=True) as folder, Venue(Path(folder)) as venue:
+    with TemporaryDirectory(ignore_cleanup_errors=True) as folder, CrowdVenue(Path(folder)) as venue:
         venue.start_nodes()
         try:
             return 0 if uvloop.run(run(venue, options)) else 1

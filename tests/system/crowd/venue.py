@@ -16,7 +16,7 @@ OUTSIDE = "10.1.0.0/16"
 RAFTBOOK = Path(sys.executable).with_name("raftbook")
 
 
-class Venue(ExitStack):
+class CrowdVenue(ExitStack):
     def __init__(self, folder: Path) -> None:
         super().__init__()
         self.folder, self.ca_file = folder, folder / "certs" / "ca.pem"

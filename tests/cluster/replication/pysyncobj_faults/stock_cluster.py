@@ -36,7 +36,7 @@ CLOCK = Clock()
 pysyncobj.syncobj.monotonicTime = CLOCK
 
 
-class Network:
+class Wires:
     def __init__(self) -> None:
         self.transports: dict[str, StockTransport] = {}
         self.under_way: defaultdict[Link, deque[bytes]] = defaultdict(deque)
@@ -102,7 +102,7 @@ class StockTransport(Transport):
                 self._onNodeDisconnected(node)
 
 
-NETWORK = Network()
+NETWORK = Wires()
 
 
 class StockNode(SyncObj):

@@ -9,7 +9,7 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.vocabulary.commands import AddInstrument
 from raftbook.vocabulary.types import Number
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
-from tests.cluster.replication.test_raft_node import Recorder, make_cluster
+from tests.support.cluster.simulated import Recorder, make_cluster
 
 if TYPE_CHECKING:
     from raftbook.cluster.replication.network.messages import Message

@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.cluster.replication.network.messages import AppendEntries
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
-from tests.cluster.replication.test_raft_node import make_cluster
+from tests.support.cluster.simulated import make_cluster
 
 pytestmark = pytest.mark.campaign
 

@@ -5,7 +5,7 @@ import pytest
 from raftbook.cluster.replication.network.messages import AppendEntries, AppendReply, SnapshotChunk, SnapshotReply
 from raftbook.cluster.replication.ordered_log import RaftSettings
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
-from tests.cluster.replication.test_raft_node import Recorder, entries_of, make_cluster
+from tests.support.cluster.simulated import Recorder, entries_of, make_cluster
 
 pytestmark = pytest.mark.campaign
 

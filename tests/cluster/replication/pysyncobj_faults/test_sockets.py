@@ -12,7 +12,7 @@ from raftbook.cluster.replication.membership import VOTERS_COMMAND
 from raftbook.cluster.replication.network.binding import ID_COMMAND
 from raftbook.cluster.replication.network.messages import AppendEntries
 from tests.cluster.replication.pysyncobj_faults.scenarios import PROJECT_ROOT, run
-from tests.cluster.replication.test_raft_node import entries_of, make_cluster
+from tests.support.cluster.simulated import entries_of, make_cluster
 
 pytestmark = pytest.mark.campaign
 

@@ -8,7 +8,7 @@ from raftbook.cluster.replication.storage.write_ahead_log import Identity, Write
 from raftbook.errors import StorageError
 from tests.cluster.replication.pysyncobj_faults.limits import files_of_at_most
 from tests.cluster.replication.pysyncobj_faults.scenarios import run
-from tests.cluster.replication.test_raft_node import Recorder, entries_of, make_cluster
+from tests.support.cluster.simulated import Recorder, entries_of, make_cluster
 
 pytestmark = pytest.mark.campaign
 

@@ -2,11 +2,9 @@
 
 import contextlib
 import os
-import struct
 from random import Random
 
 import cbor2
-import google_crc32c
 import pytest
 
 from raftbook.cluster.replication.storage.disk import FileDisk
@@ -14,6 +12,7 @@ from raftbook.cluster.replication.storage.snapshot_store import SnapshotInfo, Sn
 from raftbook.cluster.replication.storage.write_ahead_log import Identity
 from raftbook.errors import DataFolderError, NotHeldError, SnapshotError
 from raftbook.extras.simulator.world.disk import PowerLossError, SimulatedDisk
+from tests.support.cluster.storage import with_header
 
 N1 = Identity("local-3", "n1")
 BODY = b"the whole book"
@@ -139,11 +138,6 @@ def test_a_snapshot_with_any_flipped_bit_or_truncation_is_reported_as_damaged():
         disk.put(FIVE, each)
         with pytest.raises(SnapshotError, match=rf"/simulated/{FIVE} is damaged: .*`raftbook node rebuild .* --id n1`"):
             SnapshotStore(disk, N1).latest()
-
-
-def with_header(header: bytes) -> bytes:
-    """The beginning of a snapshot's file, with the right checksum."""
-    return b"RBSNAP\x00\x01" + struct.pack("<II", len(header), google_crc32c.value(b"\x01" + header)) + header
 
 
 @pytest.mark.parametrize("header", [b"", *map(cbor2.dumps, (7, ["local-3", 5], ["local-3", 5, 2, "14", bytes(32)]))])

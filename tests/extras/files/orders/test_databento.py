@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from cli.extras.files.matcher import Matcher
 from raftbook.extras.files.orders.reader import OrderFileReader
 from raftbook.formats.json import parse_instrument_spec
-from tests.extras.files.orders.test_forms import faults
+from tests.support.files.orders import faults
 
 NAMES = "ts_event,action,side,price,size,order_id,symbol\n"
 

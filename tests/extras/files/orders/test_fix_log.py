@@ -13,25 +13,13 @@ from raftbook.extras.fix.codec.orders import OrderRequest
 from raftbook.extras.fix.protocol.requests import request_of
 from raftbook.formats.json import command_from_json
 from tests.engine.script_commands import parse_command
-from tests.extras.files.orders.test_forms import faults, read
+from tests.support.files.orders import BUY, MESSAGES, REPLACE, faults, log_of, read
 
-BUY = "35=D|1=alice|11=a|55=ACME|54=1|38=5|40=2|44=10"
-REPLACE = "35=G|1=alice|11=b|41=a|38=4"
-PAIR = "35=E|66=l|69=OCO|73=2|11=p|1=alice|55=ACME|54=2|38=1|40=2|44=110|11=s|1=alice|55=ACME|54=2|38=1|40=3|99=95"
 MORE = [
     *("59=1", "59=6|126=20300101-10:00:00", "59=6|432=20300101", "59=2", "7928=N", "7928=?", "18=6", "18=S", "18=G"),
     *("111=2", "1138=2", "111=2|1138=3", "110=1", "99=9", "152=5", "54=2", "58=text", "167=CS", "167=OPT", "9999=own"),
     *(f"{tag}=1" for tag in sorted(fields.CHECKED)),
 ]
-MESSAGES = [
-    *(BUY, REPLACE, PAIR, "35=F|1=alice|11=c|41=a", "35=q|1=alice|11=q|530=1|55=ACME|54=2", "35=q|1=alice|11=q|530=3"),
-    "35=D|1=alice|11=a|55=ACME|54=2|40=1|152=30",
-    "35=D|1=alice|11=a|55=ACME|54=2|40=P|18=a|836=1|211=100|38=5",
-]
-
-
-def log_of(*messages: str) -> str:
-    return "".join(f"8=FIX.4.4|9=0|{message}|10=000|\n" for message in messages)
 
 
 def lines_of(*messages: str) -> list[Line]:

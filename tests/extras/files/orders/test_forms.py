@@ -8,30 +8,10 @@ import tracemalloc
 import pytest
 
 from raftbook.errors import InvalidCommandError
-from raftbook.extras.files.orders.lines import MAX_LINE_BYTES, with_decided_numbers
+from raftbook.extras.files.orders.lines import MAX_LINE_BYTES
 from raftbook.extras.files.orders.reader import OrderFileReader
-from raftbook.formats.json import command_from_json
-from raftbook.formats.json.decimals import Decimals
 from tests.extras.files.orders.made_workbooks import workbook
-
-ALICE = {"op": "new", "symbol": "ACME", "side": "buy", "quantity": "100", "price": "99.50", "account": "alice"}
-BOB = {"op": "new", "symbol": "ACME", "side": "sell", "quantity": "1500", "price": "100.25", "account": "bob"}
-JSON_LINES = "".join(f"{json.dumps(order)}\n" for order in (ALICE, BOB))
-TABLE = 'Symbol,Side,Qty,Price,Account\nACME,Buy,100,99.50,alice\nACME,SELL,"1,500",$100.25,bob\n'
-
-
-def read(
-    data: bytes | str, chunk_bytes: int = 1 << 16, *, is_live=False, **defaults: str
-) -> tuple[list[dict], list[str]]:
-    """The commands of a file, and the notes about it. Each line has to be a command that the engine can read."""
-    data = data.encode() if isinstance(data, str) else data
-    reader = OrderFileReader(defaults, is_live=is_live)
-    lines = [line for at in range(0, len(data), chunk_bytes) for line in reader.feed(data[at : at + chunk_bytes])]
-    lines = [with_decided_numbers(line, Decimals()) for line in lines + reader.finish()]
-    for line in lines:
-        assert line.text is not None, line
-        command_from_json(line.text, generate_client_order_id=lambda: "x")
-    return [json.loads(line.text) for line in lines if line.text], reader.notes
+from tests.support.files.orders import ALICE, BOB, JSON_LINES, TABLE, faults, read
 
 
 def test_a_table_can_have_columns_for_peg_and_peg_offset():
@@ -102,13 +82,6 @@ def test_titles_empty_rows_totals_and_irrelevant_columns_are_skipped_with_notes(
             "line 6 skipped: a total",
         ],
     )
-
-
-def faults(data: bytes | str) -> list[tuple[int, str]]:
-    """The lines of a file that cannot be read, and why."""
-    reader = OrderFileReader()
-    lines = reader.feed(data.encode() if isinstance(data, str) else data) + reader.finish()
-    return [(line.number, line.fault) for line in lines if line.text is None]
 
 
 def test_an_order_for_the_symbol_sum_is_not_mistaken_for_a_total_row():

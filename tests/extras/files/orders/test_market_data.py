@@ -6,7 +6,7 @@ import pytest
 
 from raftbook.errors import InvalidCommandError
 from tests.extras.files.orders.made_workbooks import workbook, zipped
-from tests.extras.files.orders.test_forms import TABLE, read
+from tests.support.files.orders import TABLE, read
 
 CANDLES = "1700000000000,10.5,12.0,10.0,11.0,3.5,1700000059999,40.1,7,1.5,16.2,0\n"
 FILES = {

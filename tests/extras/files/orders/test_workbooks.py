@@ -10,7 +10,7 @@ import pytest
 from raftbook.errors import InvalidCommandError
 from raftbook.extras.files.orders.reader import OrderFileReader
 from tests.extras.files.orders.made_workbooks import Hidden, binary_workbook, open_document, workbook, zipped
-from tests.extras.files.orders.test_forms import ALICE, faults, read
+from tests.support.files.orders import ALICE, faults, read
 
 NAMES = ["Symbol", "Side", "Qty", "Price", "Account"]
 ORDER = ["ACME", "Buy", 100, "99.50", "alice"]

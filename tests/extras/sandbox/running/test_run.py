@@ -19,7 +19,7 @@ from raftbook.errors import ConfigError
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.extras.sandbox.enclosure.command import check_ports
 from raftbook.extras.sandbox.enclosure.trust import trusting
-from tests.examples.test_examples import CLIENT, need, run
+from tests.support.examples import CLIENT, need, run
 from tests.system.chaos.capabilities import command_in_namespaces
 
 pytestmark = pytest.mark.system

@@ -4,9 +4,9 @@ import pytest
 
 from raftbook.serving.api.http import history
 from raftbook.vocabulary.types import DAY_NS, Role
-from tests.serving.api.http.test_ledger import DEAL, HOLD, ONE, PAY_BOB, fund, get, post
 from tests.support.api_keys import creation_of, key_of
 from tests.support.money import balances_of
+from tests.support.serving.ledger import DEAL, HOLD, ONE, PAY_BOB, fund, get, post
 
 LISTS = "/v1/transfer-lists"
 CAPTURE = {"op": "capture", "hold": "deal"}

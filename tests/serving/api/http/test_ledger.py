@@ -13,28 +13,8 @@ from tests.support.keyed_venue import ALICE, assert_refused
 from tests.support.money import balances_of
 from tests.support.sample_orders import order
 from tests.support.server import serve
+from tests.support.serving.ledger import DEAL, HOLD, ONE, PAY_BOB, fund, get, post
 from tests.support.stream_client import open_stream
-
-ONE = {"account": "alice", "asset": "USD", "amount": "1"}
-HOLD = {**ONE, "amount": "50", "reference": "deal", "to_account": "bob"}
-DEAL = {"account": "alice", "reference": "deal"}
-PAY_BOB = {"op": "transfer", "asset": "USD", "amount": "1", "to_account": "bob"}
-
-
-def fund(service):
-    service.execute(AddAsset("USD", 0), Deposit("alice", "USD", Number(100, 0), "first"))
-
-
-async def get(http, path, **query):
-    response = await http.get(path, params=query)
-    assert response.status_code == 200, response.text
-    return response.json()
-
-
-async def post(http, path, body):
-    response = await http.post(path, json=body)
-    assert response.status_code == 200, response.text
-    return response.json()
 
 
 async def test_a_hold_is_listed_while_it_is_open_and_only_its_capture_is_in_the_ledger(service, http):

@@ -22,10 +22,10 @@ from raftbook.serving.api.http.problem_codes import REFUSALS
 from raftbook.serving.process.node_app import NodeApp
 from raftbook.vocabulary.types import EventKind, LegType, Reason
 from tests.fuzzing.__main__ import PROJECT_FOLDER
-from tests.serving.api.test_page import own_scripts
 from tests.support.memory_node import MemoryNode
 from tests.support.openapi_check import OpenApiCheck
 from tests.support.sample_orders import bracket
+from tests.support.serving.venue import own_scripts
 
 FILES_AND_STREAM = {
     "/",

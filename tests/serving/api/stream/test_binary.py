@@ -1,11 +1,9 @@
 """Binary order entry, as a program in another language sees it: with nothing but libraries for CBOR and MessagePack."""
 
-from contextlib import asynccontextmanager
 from itertools import islice
 from random import Random
 
 import cbor2
-import httpx2
 import msgspec
 import pytest
 
@@ -17,52 +15,15 @@ from raftbook.serving.service.report_warnings import ReportWarnings
 from raftbook.vocabulary import decode_command, encode_command
 from raftbook.vocabulary.commands import OF_TRADERS, AddInstrument, CancelAll, CancelOrder, Tick
 from raftbook.vocabulary.types import NEWEST_LEVEL, Number
-from tests.support.api_keys import headers_for
 from tests.support.damage import damaged
-from tests.support.keyed_venue import ADMIN, ALICE, BOTH, config_with_keys, venue_of
+from tests.support.keyed_venue import ADMIN, ALICE, BOTH
 from tests.support.memory_node import START_TIME
-from tests.support.server import serve
-from tests.support.stream_client import open_stream
+from tests.support.serving.binary import ACCEPTED, ERROR, INSTRUMENT, PENDING, REJECTED, binary
 from tests.tiers import seeds
-
-ACCEPTED, REJECTED, PENDING, ERROR, INSTRUMENT = range(1, 6)
 
 
 def order(name="a1", account="alice", side=1, not_after=None) -> bytes:
     return cbor2.dumps([1, 1, "ACME", account, name, side, 1, 1, [10025, 2], [5, 0], False, not_after])
-
-
-class Binary:
-    def __init__(self, stream, venue) -> None:
-        self.stream, self.venue = stream, venue
-        self.instruments = []
-
-    async def send(self, *commands: bytes, wait_ms=None) -> None:
-        await self.stream.connection.send(cbor2.dumps([[at, wait_ms, one] for at, one in enumerate(commands)]))
-
-    async def hear(self, count=1) -> list:
-        answers = []
-        while len(answers) < count:
-            for answer in msgspec.msgpack.decode(await self.stream.connection.recv()):
-                (self.instruments if answer[0] == INSTRUMENT else answers).append(answer)
-        return answers
-
-    async def ask(self, command: bytes, wait_ms=None) -> list:
-        await self.send(command, wait_ms=wait_ms)
-        (answer,) = await self.hear()
-        return answer
-
-
-@asynccontextmanager
-async def binary(key=ADMIN, *, is_upgraded=True, subprotocols=("other", "raftbook.binary.1"), **limits):
-    venue = await venue_of(config_with_keys(**limits), is_upgraded=is_upgraded)
-    request = httpx2.Request("GET", "http://localhost/v1/stream")
-    headers = {} if key is None else headers_for(key, venue.node, request)
-    async with (
-        serve(venue.app) as url,
-        open_stream(url, additional_headers=headers, subprotocols=subprotocols, max_size=None) as stream,
-    ):
-        yield Binary(stream, venue)
 
 
 async def test_a_binary_answer_has_the_order_state_and_events_as_integers_in_instrument_units():

@@ -22,7 +22,7 @@ from tests.system.chaos.participants import checks, makers
 from tests.system.chaos.participants.plans import BRIEF_S, BUSIEST, FOLLOWER, OPERATOR, named, twin
 from tests.system.chaos.participants.program import OFFER
 from tests.system.chaos.participants.traders import Traders
-from tests.system.chaos.participants.venue import HOUSE, Venue
+from tests.system.chaos.participants.venue import HOUSE, ClusterWithInstances
 from tests.system.chaos.removals import broken_promises
 from tests.system.chaos.schedule import LEADER, FaultKind, lacking_for
 from tests.system.chaos.watching import watching
@@ -73,7 +73,7 @@ async def _live(
     plan: Plan, folder: Path, capabilities: Capabilities, release: EarlierRelease, is_strict: bool
 ) -> Outcome:
     outcome = Outcome(plan.seed, PARTICIPANTS)
-    with Venue(folder, plan, capabilities, release) as venue, judging(venue, outcome):
+    with ClusterWithInstances(folder, plan, capabilities, release) as venue, judging(venue, outcome):
         traders = Traders(venue)
         async with (
             venue.opened() as leader,
@@ -108,7 +108,7 @@ class ParticipantChaos(Chaos):
 
     def __init__(
         self,
-        venue: Venue,
+        venue: ClusterWithInstances,
         observer: Observer,
         capabilities: Capabilities,
         outcome: Outcome,

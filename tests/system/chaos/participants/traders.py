@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from raftbook.extras.local_cluster.ledger import DefiniteAnswer, Report
     from tests.system.chaos.participants.program import Trader
-    from tests.system.chaos.participants.venue import Venue
+    from tests.system.chaos.participants.venue import ClusterWithInstances
 
 MAX_LINE_BYTES: Final = 1 << 24
 Message = Call | Look | End | Renewal | Dealings
@@ -72,7 +72,7 @@ class KeyedLedger(Ledger):
 class Traders:
     """`calls` and `looks` are by account. `changes` has the time and log index of answers that changed the book."""
 
-    def __init__(self, venue: Venue) -> None:
+    def __init__(self, venue: ClusterWithInstances) -> None:
         self._venue = venue
         self._all = venue.plan.traders
         self._processes: list[asyncio.subprocess.Process] = []

@@ -48,7 +48,7 @@ def silent_port() -> Iterator[int]:
         yield server.getsockname()[1]
 
 
-class Venue(ChaosCluster):
+class ClusterWithInstances(ChaosCluster):
     """An instance is started, stopped and cut off by its name, as a node is. Its traders share its key."""
 
     def __init__(

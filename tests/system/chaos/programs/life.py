@@ -24,7 +24,7 @@ from tests.system.chaos.participants.life import offer_shares
 from tests.system.chaos.participants.plans import OPERATOR, Plan
 from tests.system.chaos.participants.program import Call, End, Look, Trader
 from tests.system.chaos.participants.traders import KeyedLedger
-from tests.system.chaos.participants.venue import HOUSE, Venue
+from tests.system.chaos.participants.venue import HOUSE, ClusterWithInstances
 from tests.system.chaos.programs import checks
 from tests.system.chaos.programs.plans import RATE_LIMIT
 from tests.system.chaos.programs.play import DEEP_ORDERS, DEEP_SYMBOL, Finished, Job, State
@@ -84,7 +84,10 @@ async def play_round(programs: Sequence[Program], folder: Path, release: Earlier
     plan = Plan((), (*traders, Trader(OPERATOR, "submit")))
     is_earlier, release = release is not None, release or EarlierRelease(sys.executable, environment())
     outcome, ledger, result = Outcome(0), KeyedLedger(), Round({}, {}, [])
-    with Venue(folder, plan, probe(), release, node_count=1 if is_limited else 3) as venue, judging(venue, outcome):
+    with (
+        ClusterWithInstances(folder, plan, probe(), release, node_count=1 if is_limited else 3) as venue,
+        judging(venue, outcome),
+    ):
         limits = replace(venue.config.limits, key_requests_per_s=RATE_LIMIT if is_limited else 0)
         venue.config = replace(venue.config, limits=limits)
         async with venue.opened() as leader, HttpInterface(venue, ledger, api_key=venue.keys[OPERATOR]) as operator:

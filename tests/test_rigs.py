@@ -1,0 +1,27 @@
+"""Tests share their rigs through `tests/support`, or through a module of their own folder that holds no test."""
+
+import re
+
+import pytest
+
+from tests.support.sources import ROOT
+
+IMPORT_OF_TESTS = re.compile(r"^ *(?:from|import) tests\b(?:[\w.]*\.|[\w.]* import (?:\w+, )*)test_\w+", re.MULTILINE)
+
+
+@pytest.fixture(scope="module")
+def texts():
+    files = [*(ROOT / "tests").rglob("*.py"), *(ROOT / "tools").rglob("*.py")]
+    return {file.relative_to(ROOT).as_posix(): file.read_text("utf-8") for file in files}
+
+
+def test_nothing_imports_from_a_file_of_tests(texts):
+    assert [name for name, text in texts.items() if IMPORT_OF_TESTS.search(text)] == [], "move it to tests/support"
+
+
+@pytest.mark.parametrize(
+    "line", ["from tests.cli.test_follow import PAST", "from tests.cli import test_follow", "import tests.test_codec"]
+)
+def test_the_check_sees_each_form_of_import(line):
+    assert IMPORT_OF_TESTS.search(line)
+    assert not IMPORT_OF_TESTS.search(line.replace("test_", ""))
