@@ -3,7 +3,6 @@
 import asyncio
 import random
 from contextlib import asynccontextmanager
-from functools import partial
 from typing import TYPE_CHECKING
 
 from raftbook.basics.listening import free_ports
@@ -48,8 +47,8 @@ async def single_node(data_dir: Path, *, keep_days: int = 0, **limits: int) -> A
     failures: list[BaseException] = []
     folder = StorageFolder.open(config.node_folder("n1"), "test", "n1", "os")
     host = Host(halt=failures.append, random=random.Random(1))
-    service = NodeService(config, "n1", folder, partial(transport_of, folder=folder, listener=None), host)
-    await service.transport.start()
+    service = NodeService(config, "n1", folder, transport_of(config, "n1", folder, None), host)
+    await service.start_transport()
     service.start()
     try:
         async with asyncio.timeout(60):

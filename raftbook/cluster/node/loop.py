@@ -27,7 +27,7 @@ from raftbook.cluster.node.timers import Timers
 from raftbook.cluster.replication.network.messages import AppendReply, Message, PeerNetwork, SnapshotChunk
 from raftbook.cluster.replication.storage.storage_space import DiskWatch, StorageFigures
 from raftbook.cluster.replication.storage.write_ahead_log import Batch
-from raftbook.errors import StorageError
+from raftbook.errors import LogConflictError, StateDivergedError, StorageError
 
 _log = get_logger()
 
@@ -37,6 +37,7 @@ class NodeLoop:
 
     def __init__(
         self,
+        node_id: str,
         member: Member,
         folder: StorageFolder,
         transport: PeerNetwork,
@@ -47,7 +48,9 @@ class NodeLoop:
         is_in_history: Callable[[int], bool],
         on_step: Callable[[], None],
     ) -> None:
+        self._node_id = node_id
         self._member = member
+        self._folder = folder
         self._wal = folder.wal
         self._transport = transport
         self._halt = host.halt
@@ -211,9 +214,13 @@ class NodeLoop:
             self.fail(error)
 
     def fail(self, error: Exception) -> None:
-        """Halt the node."""
+        """Halt the node. If it must not simply restart, first record the reason in a file that blocks restarts."""
         try:
-            self._member.halts(error)
+            if isinstance(error, StateDivergedError):
+                self._folder.keep_evidence(str(error), self._member.differences, self._member.state)
+            elif isinstance(error, LogConflictError) and self._member.raft.voters == (self._node_id,):
+                # A sole voter needs no peer, so it would take orders after each restart until it meets the other node.
+                self._folder.keep_conflict(str(error))
         except StorageError as storage_error:
             _log.error("the evidence could not be saved", error=str(storage_error))
         finally:

@@ -4,18 +4,14 @@ import asyncio
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
-from itertools import count
 from typing import Final, Protocol
 
 import msgspec
 from structlog import get_logger
 
 from raftbook.basics.tasks import lasting
-from raftbook.cluster.replication.network.messages import (
-    Message,
-    ReferencesReply,
-    ReferencesRequest,
-)
+from raftbook.cluster.node.peer_requests import PeerRequests
+from raftbook.cluster.replication.network.messages import ReferencesReply, ReferencesRequest
 from raftbook.errors import NotReadyError
 from raftbook.queries.references import last_paid_at, waived_index_of
 from raftbook.records.history.extent import Span
@@ -61,12 +57,10 @@ class ReferenceSupply:
     """The time by which a reference is young. It is the agreed clock: one wrong reading moves log time for good."""
     peers: Callable[[], Collection[str]] = tuple
     """The other members of the cluster."""
-    _send: Callable[[str, Message], bool] = lambda _peer, _message: False
+    _requests: PeerRequests = field(default_factory=PeerRequests)
     _is_ready: Callable[[], bool] = lambda: True
     is_failing: bool = False
     """Whether a peer had to answer the last search. The next one then asks the peers at once."""
-    _ids: count[int] = field(default_factory=lambda: count(1))
-    _waiting: dict[tuple[str, int], asyncio.Future[bytes | None]] = field(default_factory=dict)
     _answering: set[asyncio.Task[None]] = field(default_factory=set)
     _settling: asyncio.Task[None] | None = None
     was_whole: bool = False
@@ -78,35 +72,22 @@ class ReferenceSupply:
 
     # Queries between nodes.
 
-    def disconnected(self, peer: str) -> None:
-        for asked, request_id in [*self._waiting]:
-            if asked == peer:
-                self.answered(peer, ReferencesReply(request_id, None))
-
     async def ask[AnswerT](self, peer: str | None, query: PeerQuery, kind: type[AnswerT], timeout_s: float) -> AnswerT:
         """Asks the index of a peer, or this node's own if `peer` is None. Raises NotReadyError."""
         if peer is None:
             return await self._history().ask(query, kind, timeout_s=timeout_s)
-        request = ReferencesRequest(next(self._ids), round(1_000 * timeout_s), msgspec.msgpack.encode(query))
-        if len(request.query) > _MOST_BYTES or not self._send(peer, request):
-            raise NotReadyError(f"{peer} cannot be reached")
-        waiting = self._waiting[peer, request.request_id] = asyncio.get_running_loop().create_future()
-        try:
-            with suppress(TimeoutError, msgspec.DecodeError):
-                async with asyncio.timeout(timeout_s):
-                    return msgspec.msgpack.decode(await waiting or b"", type=kind)
-        finally:
-            del self._waiting[peer, request.request_id]
+        timeout_ms, encoded = round(1_000 * timeout_s), msgspec.msgpack.encode(query)
+        if len(encoded) <= _MOST_BYTES:
+            with suppress(ConnectionError, TimeoutError, msgspec.DecodeError):
+                reply = await self._requests.ask(
+                    peer, lambda number: ReferencesRequest(number, timeout_ms, encoded), ReferencesReply, timeout_s
+                )
+                return msgspec.msgpack.decode(reply.answer or b"", type=kind)
         raise NotReadyError(f"the history of {peer} does not answer")
-
-    def answered(self, peer: str, reply: ReferencesReply) -> None:
-        waiting = self._waiting.get((peer, reply.request_id))
-        if waiting is not None and not waiting.done():
-            waiting.set_result(reply.answer)
 
     def requested(self, peer: str, request: ReferencesRequest) -> None:
         if len(self._answering) >= _MOST_AT_ONCE:
-            self._send(peer, ReferencesReply(request.request_id, None))
+            self._requests.send(peer, ReferencesReply(request.request_id, None))
             return
         task = lasting(self._reply(peer, request), "references for a peer")
         self._answering.add(task)
@@ -117,7 +98,8 @@ class ReferenceSupply:
         with suppress(NotReadyError, msgspec.DecodeError):
             query, timeout_s = _decode_query(request.query), min(_PAGE_S, request.timeout_ms / 1_000)
             answer = bytes(await self._history().ask(query, msgspec.Raw, timeout_s=timeout_s))
-        self._send(peer, ReferencesReply(request.request_id, answer if 0 < len(answer) <= _MOST_BYTES else None))
+        fits = 0 < len(answer) <= _MOST_BYTES
+        self._requests.send(peer, ReferencesReply(request.request_id, answer if fits else None))
 
     # What an index lacks.
 

@@ -9,6 +9,7 @@ from raftbook.basics.dialling import DialError, Dialler
 from raftbook.client import RaftbookClient
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from raftbook.errors import UnreachableError
+from tests.support.peer_callbacks import EMPTY_NODE
 from tests.support.raw_http import serving
 from tests.support.sample_orders import ACME
 from tests.support.waiting import until
@@ -95,15 +96,11 @@ async def test_nodes_connect_after_slow_dns_and_reconnect_when_dns_is_down(delay
             listen_address=listeners[own].getsockname(),
             listener=listeners[own],
             peers={peer: (f"{peer}.test", listeners[peer].getsockname()[1])},
-            fresh=lambda: True,
-            on_connected=lambda *_: None,
-            on_disconnected=lambda *_: None,
-            on_message=lambda *_: None,
         )
         for own, peer in (("n1", "n2"), ("n2", "n1"))
     ]
     for node in nodes:
-        await node.start()
+        await node.start(EMPTY_NODE)
     await until(lambda: nodes[0].connected)
     network.delay_s, network.addresses = delay_s, []
     listeners["n2"].cut(refuse=True)

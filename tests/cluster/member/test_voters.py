@@ -411,7 +411,9 @@ def test_the_only_voter_does_not_take_a_node_for_unknown_while_it_replays_its_lo
 def test_a_halt_blocks_restarts_only_after_a_log_conflict_of_the_only_voter(voters, error, restarts):
     with make_cluster(member_count=voters) as cluster:
         node = cluster.settle()
-        node.member.halts(error("the reason"))
+        node.checks.node_halted = lambda *_: None  # The simulator expects no halt without a cause.
+        node.run(lambda: node.service.loop.fail(error("the reason")))
+        assert isinstance(node.failure, error)
         assert (CONFLICT_NAME not in node.disk.names()) is restarts
 
 

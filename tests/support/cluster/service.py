@@ -93,7 +93,7 @@ def make_service(
         new_history=DirectHistory,
     )
     peers = Peers()
-    service = NodeService(config, "n1", storage, lambda _: peers, host)
+    service = NodeService(config, "n1", storage, peers, host)
     return service, peers, failures
 
 

@@ -22,6 +22,7 @@ from raftbook.cluster.replication.network.messages import (
 )
 from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
+from tests.support.peer_callbacks import EMPTY_NODE
 
 CLUSTER = "test-3"
 HOST = "127.0.0.1"
@@ -56,13 +57,15 @@ class Endpoint:
             start=start,
             listen_address=(HOST, port),
             peers=peers,
-            fresh=lambda: start == 1,
+            limits=limits,
+            settings=settings,
+        )
+        self.callbacks = EMPTY_NODE._replace(
+            is_fresh=lambda: start == 1,
             on_connected=self._connected,
             on_disconnected=lambda peer: self.told.append(("disconnected", peer)),
             on_message=lambda peer, message: self.on_message(peer, message),  # noqa: PLW0108 (tests replace it)
-            limits=limits,
             notice=lambda: notice or ClusterNotice(),
-            settings=settings,
         )
 
     def _connected(self, peer: str, hello: Hello) -> None:
@@ -83,7 +86,7 @@ async def start_node() -> AsyncIterator[Callable[..., Endpoint]]:
 
         async def start(*args: object, **kwargs: object) -> Endpoint:
             node = Endpoint(*args, **kwargs)  # type: ignore[arg-type]
-            await node.transport.start()
+            await node.transport.start(node.callbacks)
             stack.push_async_callback(node.transport.stop)
             return node
 

@@ -15,6 +15,7 @@ from raftbook.cluster.member.member import DEFAULT_NOT_AFTER_S
 from raftbook.cluster.node.feed_updater import FeedUpdater
 from raftbook.cluster.node.known_nodes import known_nodes
 from raftbook.cluster.node.leader_transfers import ONLY_VOTER
+from raftbook.cluster.node.peer_requests import PeerRequests
 from raftbook.cluster.node.peer_signatures import PeerSignatures
 from raftbook.cluster.node.publisher import Publisher
 from raftbook.cluster.node.reference_supply import ReferenceSupply
@@ -83,7 +84,7 @@ class MemoryService:
         self._feed_updater = FeedUpdater(
             lambda: self.state, events_kept=limits.feed_events_kept, run=lambda call: call()
         )
-        self.peer_signatures = PeerSignatures(lambda _peer, _message: False)
+        self.peer_signatures = PeerSignatures(PeerRequests())
         self._is_applying = False
         self.after_commands: Callable[[], None] = lambda: None
         """Called after the user's commands are executed, so that the simulated market maker can refill the book."""

@@ -115,7 +115,7 @@ class Node:
         )
         binance = partial(binance_api, limits=limits, more_requests=wallet.REQUESTS)
         app = NodeApp(service, server.figures, [steering_interface(self._director, node_id)], binance, FaultyService)
-        await service.transport.start()
+        await service.start_transport()
         service.start()
         self._opened.push_async_callback(service.stop)
         await self._wait_until_ready()

@@ -141,7 +141,7 @@ class SandboxService(NodeService):
             config,
             node_id,
             folder,
-            partial(transport_of, folder=folder, listener=listener),
+            transport_of(config, node_id, folder, listener),
             Host(halt=halt, new_history=HistoryInThread),
             new_submissions=partial(SandboxSubmissions, values),
         )

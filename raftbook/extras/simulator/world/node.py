@@ -90,7 +90,7 @@ class SimulatedNode(Machine):
             self._config(),
             self.node_id,
             self._folder,
-            lambda _: SimulatedTransport(cluster.network, self, self.checks),
+            SimulatedTransport(cluster.network, self, self.checks),
             self._host(),
             settings=self._member_settings(),
             wrap_replica=WatchedReplica(self, self.checks, lambda: self.service.last_result).around,

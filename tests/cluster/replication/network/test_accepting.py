@@ -15,6 +15,7 @@ from raftbook.basics.listening import Acceptor, connect_protocol
 from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
 from tests.support.certificates import make_certificates
+from tests.support.peer_callbacks import EMPTY_NODE
 from tests.support.waiting import until
 from tests.tiers import needs_linux
 
@@ -185,16 +186,12 @@ async def test_idle_unauthenticated_connections_do_not_lock_out_a_peer(tmp_path:
             start=1,
             listen_address=(HOST, 0),
             peers={peer: (HOST, port)},
-            fresh=lambda: True,
-            on_connected=lambda peer, hello: None,
-            on_disconnected=lambda peer: None,
-            on_message=lambda peer, message: None,
             limits=limits,
             tls=contexts(tmp_path, node_id),
         )
 
     n2 = transport("n2", "n1", 1)
-    await n2.start()
+    await n2.start(EMPTY_NODE)
     loop = asyncio.get_running_loop()
     strangers: list[socket.socket] = []
     with capture_logs(), contextlib.ExitStack() as stack:
@@ -209,7 +206,7 @@ async def test_idle_unauthenticated_connections_do_not_lock_out_a_peer(tmp_path:
         await until(lambda: len([one for one in strangers if is_closed(one)]) >= len(strangers) - limits.max_strangers)
         assert not is_closed(strangers[-1]), "the youngest may stay"
         n1 = transport("n1", "n2", n2.listen_port)
-        await n1.start()
+        await n1.start(EMPTY_NODE)
         await until(lambda: n1.connected and n2.connected)
         await n1.stop()
         await n2.stop()

@@ -10,6 +10,7 @@ from structlog.testing import capture_logs
 
 from raftbook.cluster.replication.network.messages import Message, TermNotice
 from raftbook.cluster.replication.network.transport import TcpPeerTransport, TlsContexts
+from tests.support.peer_callbacks import EMPTY_NODE
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -52,20 +53,18 @@ async def start_node(
     stack: contextlib.AsyncExitStack, node_id: str, peer: str, port: int, tls: TlsContexts | None, **more
 ) -> tuple[TcpPeerTransport, list[Message]]:
     received: list[Message] = []
+    node = EMPTY_NODE._replace(on_message=lambda _peer, message: received.append(message))
+    node = node._replace(removed_owner=more.pop("removed_owner", node.removed_owner))
     transport = TcpPeerTransport(
         node_id=node_id,
         cluster="tls",
         start=1,
         listen_address=(HOST, 0),
         peers={peer: (HOST, port)},
-        fresh=lambda: True,
-        on_connected=lambda peer, hello: None,
-        on_disconnected=lambda peer: None,
-        on_message=lambda peer, message: received.append(message),
         tls=tls,
         **more,
     )
-    await transport.start()
+    await transport.start(node)
     stack.push_async_callback(transport.stop)
     return transport, received
 

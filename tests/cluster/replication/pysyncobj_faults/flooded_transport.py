@@ -15,6 +15,7 @@ from raftbook.basics.listening import ListenAddress
 from raftbook.cluster.replication.network.peer_connection import TransportLimits
 from raftbook.cluster.replication.network.transport import TcpPeerTransport
 from tests.cluster.replication.pysyncobj_faults.limits import leave_descriptors, start_flood
+from tests.support.peer_callbacks import EMPTY_NODE
 from tests.support.waiting import until
 
 if TYPE_CHECKING:
@@ -34,10 +35,6 @@ def make_transport(node_id: str, peer: str, port: int, listener: socket.socket) 
         start=1,
         listen_address=listener.getsockname(),
         peers={peer: (HOST, port)},
-        fresh=lambda: True,
-        on_connected=lambda _peer, _hello: None,
-        on_disconnected=lambda _peer: None,
-        on_message=lambda _peer, _message: None,
         limits=limits,
         listener=listener,
     )
@@ -48,13 +45,13 @@ async def serve(listener: socket.socket, peers_listener: socket.socket, flood: F
     asyncio.get_running_loop().set_exception_handler(lambda _loop, context: refusals.append(context.get("exception")))
     port = listener.getsockname()[1]
     node = make_transport("n2", "n1", peers_listener.getsockname()[1], listener)
-    await node.start()
+    await node.start(EMPTY_NODE)
     leave_descriptors(20)
     await until(lambda: refusals or not has_descriptor(), "the last descriptor to be taken")
     flood.end()
     peer = make_transport("n1", "n2", port, peers_listener)
     await until(lambda: not node._strangers, "the strangers to leave")
-    await peer.start()
+    await peer.start(EMPTY_NODE)
     await until(lambda: peer.connected and node.connected, "the connection to the peer")
     assert all(isinstance(error, OSError) and error.errno == errno.EMFILE for error in refusals), refusals
     await peer.stop()
