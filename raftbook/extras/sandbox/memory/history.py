@@ -7,18 +7,21 @@ from typing import Final
 import msgspec
 
 from raftbook.errors import NotReadyError
+from raftbook.records.history.items import CHANGES_LEVEL
 from raftbook.records.history.lookups import Query, ReferenceQuery
 from raftbook.records.history.money.terms import TermGroups, TermsCache, look_up_terms
 from raftbook.records.history.references.index import ReferenceIndex
 from raftbook.records.history.search.answering import answer
 from raftbook.records.history.search.scan import result_of
-from raftbook.records.history.selection import items_of_entry
+from raftbook.records.history.selection import items_of, runs_of
 from raftbook.records.history.store import Reader, Store
 from raftbook.state_machine import StateMachine
 from raftbook.vocabulary.execution import EntryResult
 
 _MOST_WAITING_BYTES: Final = 1 << 20
 """Events are buffered until a query comes, or until they reach this size. The store is much faster in batches."""
+_BYTES_OF_RESULT: Final = 64
+"""Each entry counts as this much more, so that entries without events do not pile up."""
 
 
 def answer_of(reader: Reader, question: Query) -> object:
@@ -47,6 +50,9 @@ class MemoryHistory:
         self._references: ReferenceIndex | None = None
         self._index: int | None = None
         """The log index up to which the store has to catch up."""
+        self._results: list[EntryResult] = []
+        """The newest entries. Their items are selected together, which is much faster than one entry at a time."""
+        self._has_changes = False
         self._items: list[bytes] = []
         self._size_bytes = 0
 
@@ -56,8 +62,17 @@ class MemoryHistory:
         return self._caught_up()
 
     def executed(self, result: EntryResult) -> None:
-        self._items += items_of_entry(result, self._state().exchange.feature_level)
-        self._size_bytes += len(result.events)
+        if not self._has_changes and self._state().exchange.feature_level >= CHANGES_LEVEL:
+            self._select()
+            self._has_changes = True
+        self._results.append(result)
+        self._size_bytes += len(result.events) + _BYTES_OF_RESULT
+
+    def _select(self) -> None:
+        results, self._results = self._results, []
+        events = b"".join([one.events for one in results]), sum([one.event_count for one in results])
+        filled = b"".join([one.filled for one in results]), sum([one.filled_count for one in results])
+        self._items += items_of(*events, *filled, has_changes=self._has_changes, entries=runs_of(results))
 
     def applied(self, index: int) -> None:
         self._index = index
@@ -91,6 +106,7 @@ class MemoryHistory:
         if self._store is None:
             self._store = self._open_store()
             self._store.terms = TermsCache(partial(_terms_in, self._state))
+        self._select()
         if self._index is not None and self._index > self._store.index:
             self._store.add(self._index, self._items)
             self._store.upkeep.pack()

@@ -8,7 +8,7 @@ timeouts and sleeps: the exchange has its own. asyncio's standard loop is not us
 import asyncio
 import signal
 import threading
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sized
 from concurrent.futures import Future
 from typing import Any, Final
 
@@ -21,6 +21,10 @@ LONGEST_WAIT_S: Final = 120.0
 class _Loop(asyncio.BaseEventLoop):
     """An event loop without sockets. It is its own selector, so asyncio calls `select` where it would wait."""
 
+    _ready: Sized
+    _scheduled: Sized
+    _stopping: bool
+
     def __init__(self) -> None:
         super().__init__()
         self._selector = self
@@ -31,9 +35,8 @@ class _Loop(asyncio.BaseEventLoop):
     def time(self) -> float:
         return self.now
 
-    def settle(self, awaited: asyncio.Task[Any] | None) -> None:
-        """Runs until nothing is ready or due, and `awaited` is done or would wait for ever."""
-        self._awaited, self._gives_up_at = awaited, self.now + LONGEST_WAIT_S
+    def settle[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Runs until nothing is ready or due, and `work` is done or would wait for ever. Returns its task."""
         # In a notebook, another loop is running in this thread. Suspend it for the duration of the call.
         outer = asyncio._get_running_loop()
         caller = None if outer is None else asyncio.current_task(outer)
@@ -41,12 +44,23 @@ class _Loop(asyncio.BaseEventLoop):
             asyncio._leave_task(outer, caller)
         try:
             asyncio._set_running_loop(None)
-            self.run_forever()
+            self._run_forever_setup()  # type: ignore[attr-defined]
+            self._gives_up_at = self.now + LONGEST_WAIT_S
+            # Most work never waits, and then needs no turn of the loop.
+            task = self._awaited = asyncio.Task(work, loop=self, eager_start=True)
+            while (self._ready or self._scheduled or not task.done()) and not self._stopping:
+                self._run_once()  # type: ignore[attr-defined]
+        except BaseException:
+            if self._awaited is not None:
+                self._awaited.cancel()
+            raise
         finally:
+            self._run_forever_cleanup()  # type: ignore[attr-defined]
             self._awaited = None
             asyncio._set_running_loop(outer)
             if outer is not None and caller is not None:
                 asyncio._enter_task(outer, caller)
+        return task
 
     def select(self, timeout_s: float | None) -> None:
         """If nothing is ready or due, moves the clock to the next timer, or ends `settle`."""
@@ -112,16 +126,11 @@ class InlineLoop(Runner):
                 if self._loop.is_running():
                     raise RuntimeError("the exchange cannot be called while it runs, as from a condition of wait_until")
                 raise RuntimeError("this exchange is closed; create another one with raftbook.in_memory()")
-            task = asyncio.Task(work, loop=self._loop)
-            try:
-                self._loop.settle(task)
-            except BaseException:
-                task.cancel()
-                raise
+            task = self._loop.settle(work)
             if task.done():
                 return task.result()
             task.cancel()
-            self._loop.settle(task)
+            self._loop.settle(asyncio.wait([task]))
             raise TimeoutError(
                 "nothing more has happened, and in memory nothing happens while you wait; submit a command or call "
                 "advance() first"
@@ -144,5 +153,5 @@ class InlineLoop(Runner):
             if self.is_running:
                 for task in asyncio.all_tasks(self._loop):
                     task.cancel()
-                self._loop.settle(None)
+                self._loop.settle(asyncio.sleep(0))
                 self._loop.close()
