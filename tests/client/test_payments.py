@@ -95,7 +95,7 @@ def frame_of(*rows):
     ],
 )
 def test_an_empty_cell_of_a_data_frame_is_refused_like_none_and_holds_up_no_cancel(venue, row, field):
-    with pytest.raises(InvalidCommandError, match=f"{field}: row 1 of the data frame has none"):
+    with pytest.raises(InvalidCommandError, match=f"{field}: the cell in row 1 of the data frame is empty"):
         venue.submit_many(frame_of(HOLD, row | {field: None}))
     reports = venue.submit_many(frame_of(HOLD, row | {field: None}, {"op": "cancel_all", "account": "7"}))
     assert [one.get("field") or one["status"] for one in reports] == ["accepted", field, "accepted"]
@@ -104,7 +104,7 @@ def test_an_empty_cell_of_a_data_frame_is_refused_like_none_and_holds_up_no_canc
 
 @pytest.mark.parametrize("field", ["account", "amount", "keep_rest"])
 def test_an_empty_cell_of_a_leg_is_refused_like_none(venue, field):
-    with pytest.raises(InvalidCommandError, match=f"{field}: row 0 of the data frame has none"):
+    with pytest.raises(InvalidCommandError, match=f"{field}: the cell in row 0 of the data frame is empty"):
         venue.transfer_list(7, frame_of(CAPTURE | {field: None}), reference="l")
 
 

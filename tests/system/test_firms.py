@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 
 import httpx2
 import pytest
+from websockets.asyncio.client import connect
 
 from raftbook.extras.local_cluster.local_cluster import PROJECT_FOLDER
 from raftbook.security.signing import format_key
@@ -70,6 +71,9 @@ async def test_a_firm_keeps_its_secret_trades_with_a_token_and_sees_who_sent_eac
                 for wrong in ("Bearer", "Bearer wrong", f"Bearer {token[:-1]}"):
                     answer = await http.get("/v1/book/ACME", headers={"Authorization": wrong})
                     assert (answer.status_code, "--token-file" in answer.text) == (401, True)
+                async with connect(f"ws{url.removeprefix('http')}/v1/stream", proxy=None) as stream:
+                    await stream.send(json.dumps({"op": "new", **order}))
+                    assert "--token-file" in await stream.recv()
                 trader = PROJECT_FOLDER / "examples" / "trader.mjs"
                 async with running("node", trader, url, RAFTBOOK_TOKEN_FILE=str(path)) as program:
                     while "99.00" not in json.loads(await program.stdout.readline())["bids"]:

@@ -93,7 +93,7 @@ def rows_of(frame: Any, fields: Collection[str], *, are_legs: bool = False) -> l
         for name in needed[op]:
             if name not in row and (field := columns[name]) not in map(columns.get, row):
                 if not has_cancels:
-                    detail = f"{field}: row {label} of the data frame has none; fill it in, or drop the row"
+                    detail = f"{field}: the cell in row {label} of the data frame is empty; fill it in, or drop the row"
                     raise InvalidCommandError(detail, field)
                 row[name] = ""  # The node refuses only this row, so that the cancels go through.
     return rows

@@ -50,7 +50,7 @@ def test_an_empty_account_cell_in_a_data_frame_is_refused_and_holds_up_no_cancel
     import pandas as pd  # noqa: PLC0415 (slow to import)
 
     frame = pd.DataFrame([ORDER | {column: "bob"}, ORDER])
-    with pytest.raises(InvalidCommandError, match="row 1 of the data frame has none"):
+    with pytest.raises(InvalidCommandError, match="row 1 of the data frame is empty"):
         alice.submit_many(frame)
     assert alice.orders(account="bob") == alice.orders(account="default") == []
     reports = alice.submit_many(pd.DataFrame([ORDER, {"op": "cancel_all", column: "bob"}]))

@@ -15,6 +15,7 @@ from raftbook.formats.binary.requests import read_requests
 from raftbook.formats.json import Json
 from raftbook.formats.json.decimals import Decimals
 from raftbook.formats.json.market import FILLS_HEADER, JSON_ANSWERS_HEADER
+from raftbook.security.authentication import unauthenticated
 from raftbook.serving.api.reading.proofs import key_in_fields, key_in_headers
 from raftbook.serving.api.stream.answers import write_answers
 from raftbook.serving.api.stream.binary import BinaryOrderEntry
@@ -175,9 +176,13 @@ class _Session(SerialConversation):
                 return
         self._malformed_in_a_row = 0
 
+    def _check_has_key(self) -> None:
+        if self._channel.caller.lacks_key and (keys := self._stream.exchange_service.keys) is not None:
+            raise unauthenticated(f"{keys.bearer_advice}{NO_KEY}, with a read key as its `token`, or with a signature")
+
     def _enter(self, frame: Frame) -> None:
         command_channel = self._channel
-        command_channel.caller.check_has_key()  # Before parsing: an error about a field could reveal state.
+        self._check_has_key()  # Before parsing: an error about a field could reveal state.
         given, wait_s, stamp = command_fields(frame)
         try:
             check_op(frame)
@@ -195,7 +200,7 @@ class _Session(SerialConversation):
             return
         fields = read_fields(frame)
         if frame.op not in ("authenticate", "ping"):
-            command_channel.caller.check_has_key()
+            self._check_has_key()
         match frame.op:
             case "authenticate":
                 self._answer(frame, {"type": "authenticated", **self._authenticate(fields)})
