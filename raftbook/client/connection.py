@@ -20,7 +20,7 @@ from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.outgoing import is_definite
 from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import PendingCommands
-from raftbook.client.sending.pipelining import Pipeline
+from raftbook.client.sending.pipelining import USUAL_BATCH, Pipeline, batch_size
 from raftbook.client.sending.session import Session
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.transport import binary
@@ -69,6 +69,7 @@ class ClusterConnection:
         """The parameters from `timeout_s` on are those of RaftbookClient."""
         self.http, self.nodes, self.own, self.timeout_s = http, nodes, own, timeout_s
         self.fetcher = Fetcher()
+        self._max_batch = USUAL_BATCH
         self._membership, self._encoding = membership, encoding
         self.leader = LeaderPreference(http, nodes, nodes.given if prefer_leader else ())
         self.pending = PendingCommands(http, is_enabled=keep_order)
@@ -147,12 +148,13 @@ class ClusterConnection:
         return [as_document(command, self.http.new_id) for command in checked_commands(commands)]
 
     @contextmanager
-    def pipeline(self, window: int, batch: int, stall_timeout_s: float) -> Iterator[Pipeline]:
-        settings = CallSettings(Mode.PIPELINE, batch, stall_timeout_s, stall_timeout_s, self.timeout_s)
+    def pipeline(self, window: int, batch: int | None, stall_timeout_s: float) -> Iterator[Pipeline]:
+        size = batch_size(window, batch, self._max_batch)
+        settings = CallSettings(Mode.PIPELINE, size, stall_timeout_s, stall_timeout_s, self.timeout_s)
         sender = self.submitting.open_sender(settings)
         try:
             with self.leader as reported:
-                yield Pipeline(self.submitting, sender, window, reported, self.filled)
+                yield Pipeline(self.submitting, sender, window, reported, self.own, self.filled)
         finally:
             self.submitting.close_sender(sender)
 
@@ -174,6 +176,7 @@ class ClusterConnection:
         self.leader.heard_cluster(answer)
         self._membership.learn(self.http, self.nodes, answer)
         self.nodes.is_gateway = "shards" in (cluster := cast("Cluster", answer.document))
+        self._max_batch = cluster.get("max_batch", USUAL_BATCH)
         return cluster
 
     async def signed(self, path: str, parameters: Mapping[str, str], voters: Voters) -> str:

@@ -176,7 +176,12 @@ class SyncClient(Blocking[RaftbookClient], NamesRightCall):
     collect = blocking(RaftbookClient.collect)
 
     def pipeline(
-        self, commands: Iterable[CommandLike], *, window: int = 4_000, batch: int = 250, stall_timeout_s: float = 60.0
+        self,
+        commands: Iterable[CommandLike],
+        *,
+        window: int = 4_000,
+        batch: int | None = None,
+        stall_timeout_s: float = 60.0,
     ) -> Iterator[tuple[int, Report]]:
         """Submits any number of commands in order, as RaftbookClient.pipeline does, and yields their reports.
 
@@ -187,7 +192,7 @@ class SyncClient(Blocking[RaftbookClient], NamesRightCall):
         return self._pipeline(iter(commands) if is_lazy(commands) else commands, window, batch, stall_timeout_s)
 
     def _pipeline(
-        self, commands: Iterable[CommandLike], window: int, batch: int, stall_timeout_s: float
+        self, commands: Iterable[CommandLike], window: int, batch: int | None, stall_timeout_s: float
     ) -> Iterator[tuple[int, Report]]:
         is_green = has_greenlets() and isinstance(self._runner, LoopThread)
         reader = CallersGreenlet() if is_green else ThreadPoolExecutor(1, "raftbook input")

@@ -12,22 +12,35 @@ from functools import partial
 from itertools import islice, takewhile
 from typing import Final, cast
 
+from msgspec.structs import replace
+
 from raftbook.client.policy.failures import cause_of
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, may_serve_later
 from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender
 from raftbook.client.sending.outgoing import Outgoing, advice_for, is_duplicate
-from raftbook.client.sending.own_account import Fill
+from raftbook.client.sending.own_account import Fill, OwnAccount
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.values.arguments import CommandLike, as_document, checked_commands, named_order_ids
 from raftbook.errors import OutcomeUnknownError, RaftbookError
 lazy from raftbook.client.values.documents import Report
 
 MAY_BE_OWN_COPY: Final = "an answer was lost, so this may be a duplicate of the client's own first copy; it counts once"
+USUAL_BATCH: Final = 250
+LARGEST_BATCH: Final = 1_000
+"""The most commands in a request by default, if the server allows them. Each request has a fixed cost at each node."""
+_SHORT: Final = ("new", "cancel", "replace", "transfer", "deposit", "withdraw", "hold", "release")
+"""The commands that are always short. LARGEST_BATCH of them stay below 1 MB, a usual limit of proxies."""
 
 
-def check_window(window: int, batch: int) -> None:
+def batch_size(window: int, batch: int | None, max_batch: int = USUAL_BATCH) -> int:
+    """Returns the most commands in a request. `max_batch` is the server's limit, and counts only without a `batch`."""
+    if batch is None:
+        if window < 1:
+            raise ValueError(f"window: expected a number from 1 on; got {window}")
+        return min(window, max(USUAL_BATCH, min(LARGEST_BATCH, max_batch, window // 4)))
     if not 1 <= batch <= window:
         raise ValueError(f"batch: expected a number from 1 to window ({window}); got {batch}")
+    return batch
 
 
 async def retried[T](read: Callable[[], Awaitable[T]], timeout_s: float) -> T:
@@ -51,14 +64,16 @@ class Pipeline:
     """Runs one call of RaftbookClient.pipeline, with up to `window` commands outstanding."""
 
     def __init__(
-        self, submitting: Submitting, sender: BatchSender, window: int, on_report: Callable[[Report], None], fill: Fill
+        self,
+        submitting: Submitting,
+        sender: BatchSender,
+        window: int,
+        on_report: Callable[[Report], None],
+        own: OwnAccount,
+        fill: Fill,
     ) -> None:
-        check_window(window, sender.settings.batch)
-        self._submitting = submitting
-        self._sender = sender
-        self._window = window
-        self._on_report = on_report
-        self._fill = fill
+        self._submitting, self._sender, self._window = submitting, sender, window
+        self._on_report, self._own, self._fill = on_report, own, fill
         self.taken = 0
         """The number of commands that were taken from the input."""
         self._unanswered: deque[Outgoing] = deque()
@@ -130,8 +145,12 @@ class Pipeline:
     async def _add(self, given: CommandLike) -> None:
         """Queues a command once there is room."""
         self.taken += 1
-        (document,) = await retried(partial(self._fill, [as_document(given)]), self._sender.settings.wait_s)
-        command, sender = Outgoing(document), self._sender
+        document, sender = as_document(given), self._sender
+        if self._own.must_wait([document]):
+            await retried(partial(self._fill, [document]), sender.settings.wait_s)
+        if document.get("op") not in _SHORT and sender.settings.batch > USUAL_BATCH:
+            sender.settings = replace(sender.settings, batch=USUAL_BATCH)
+        command = Outgoing(self._own.filled(document))
         while self.room <= 0 or self.has_failed:
             await self._changed.wait()
         self._unanswered.append(command)

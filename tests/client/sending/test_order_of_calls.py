@@ -6,8 +6,9 @@ import httpx2
 import pytest
 
 from raftbook.client.sending.batch_sender import CallSettings, Mode
+from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import MAX_CALLS, PendingCommands
-from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, Pipeline, check_window
+from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, Pipeline, batch_size
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import Stamp, parse_stamp
@@ -210,7 +211,9 @@ async def piped(venue, commands, *, window=10, batch=1):
         venue.submitting.open_sender(CallSettings(Mode.PIPELINE, batch, 6, 6, 5)),
         unchanged,
     )
-    lists = [one async for one in Pipeline(venue.submitting, sender, window, noted.append, fill).run(commands)]
+    lists = [
+        one async for one in Pipeline(venue.submitting, sender, window, noted.append, OwnAccount(), fill).run(commands)
+    ]
     assert [answer for one in lists for answer in one] == [*enumerate(noted)]
     assert max(map(len, lists)) <= batch
     return noted
@@ -219,9 +222,16 @@ async def piped(venue, commands, *, window=10, batch=1):
 class TestPipelines:
     @pytest.mark.parametrize("batch", [0, 3])
     def test_the_batch_size_must_be_between_one_and_the_window(self, batch):
-        check_window(1, 1)
+        assert batch_size(1, 1) == 1
         with pytest.raises(ValueError, match=f"from 1 to window .2.; got {batch}"):
-            check_window(2, batch)
+            batch_size(2, batch)
+
+    @pytest.mark.parametrize(
+        ("window", "max_batch", "size"),
+        [(4_000, 10, 250), (4_000, 600, 600), (40_000, 4_096, 1_000), (500, 4_096, 250), (100, 4_096, 100)],
+    )
+    def test_the_default_batch_fits_the_window_and_exceeds_250_only_if_the_server_allows(self, window, max_batch, size):
+        assert batch_size(window, None, max_batch) == size
 
     async def test_a_stalled_pipeline_fills_its_window_and_lists_the_commands_in_doubt(self):
         venue = ScriptedNodes([accepted()], [pending(2)], urls=[N1])

@@ -12,9 +12,10 @@ import pytest
 import raftbook
 from raftbook.client import LiveBook
 from raftbook.client.sending.sender import Sender
+from raftbook.client.sending.submitting import Submitting
 from raftbook.errors import BusyError, InvalidCommandError, UnreachableError
 from tests.client.commands import new, numbered
-from tests.client.two_nodes import PATIENCE_S
+from tests.client.two_nodes import PATIENCE_S, two_nodes
 
 
 def noted(monkeypatch, owner, name):
@@ -55,6 +56,22 @@ def in_one_dict(prefix, count):
 async def test_the_input_of_a_pipeline_may_reuse_one_dict(client):
     ids = [report["order"]["client_order_id"] async for _, report in client.pipeline(in_one_dict("r", 3))]
     assert ids == ["r0", "r1", "r2"]
+
+
+@pytest.mark.parametrize(
+    ("limits", "op", "sizes"),
+    [
+        ({}, "cancel", [400]),
+        ({"max_commands_per_request": 300}, "cancel", [300, 100]),
+        ({"max_body_bytes": 256_000}, "cancel", [250, 150]),
+        ({}, "transfer_list", [250, 150]),
+    ],
+)
+async def test_a_pipeline_sends_short_commands_in_batches_as_large_as_the_node_allows(limits, op, sizes, monkeypatch):
+    requests = noted(monkeypatch, Submitting, "_over_http")
+    async with two_nodes(**limits) as nodes, raftbook.RaftbookClient(nodes.first) as client:
+        assert len([one async for one in client.pipeline([{"op": op, "account": "ann", "order_id": 1}] * 400)]) == 400
+    assert [len(one.commands) for one in requests if one.follows is None] == sizes
 
 
 def test_a_blocking_pipeline_switches_threads_once_per_batch_and_not_once_per_order(served, monkeypatch):

@@ -16,7 +16,7 @@ from msgspec import UNSET
 
 from raftbook.client.blocking.wrapping import Blocking
 from raftbook.client.connection import connection_of
-from raftbook.client.sending.pipelining import check_window
+from raftbook.client.sending.pipelining import batch_size
 from raftbook.client.sync_client import SyncClient
 from raftbook.client.values.arguments import (
     CommandLike,
@@ -171,13 +171,12 @@ class MemoryExchange(SyncClient):
         commands: Iterable[CommandLike],
         *,
         window: int = 4_000,
-        batch: int = 250,
+        batch: int | None = None,
         stall_timeout_s: float = 60.0,  # noqa: ARG002 (nothing stalls)
     ) -> Iterator[tuple[int, Report]]:
         """Submits any number of commands in order, `batch` at a time, and yields their positions and reports."""
-        check_window(window, batch)
-        unread, position = iter(checked_commands(commands)), 0
-        while some := connection_of(self._original).documents(islice(unread, batch)):
+        size, unread, position = batch_size(window, batch), iter(checked_commands(commands)), 0
+        while some := connection_of(self._original).documents(islice(unread, size)):
             yield from enumerate(self.submit_many(some), position)
             position += len(some)
 

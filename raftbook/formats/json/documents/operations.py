@@ -99,6 +99,8 @@ class Cluster(TypedDict):
 
     `account_limits` are those of the venue. From feature level 6 on, a None in them means an unfinished upgrade.
 
+    `max_batch` commands of 1 KB fit into one request, and into one second of the rate limits.
+
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 
     `digests_hidden` is there if the key is not for all accounts. The `digest` of each node is None then.
@@ -112,6 +114,7 @@ class Cluster(TypedDict):
     quorum: bool
     feature_level: NotRequired[Count]
     account_limits: NotRequired[VenueLimits]
+    max_batch: NotRequired[Count]
     voters: NotRequired[list[str]]
     is_instance: NotRequired[TrueIfPresent]
     next_vote: NotRequired[str]

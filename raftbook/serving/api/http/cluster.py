@@ -6,6 +6,7 @@ from typing import Any, Final
 from msgspec.structs import asdict
 from starlette.requests import Request
 
+from raftbook.cluster.config.cluster import Config
 from raftbook.cluster.maintenance.joining import Invitation, certificate_for, invitation
 from raftbook.cluster.node.status import TRANSFER_WAIT_S
 from raftbook.errors import CertificateError, ProblemError, TransferRefusedError
@@ -299,6 +300,7 @@ def cluster_document(node_service: Node, *, sees_all: bool) -> dict[str, Any]:
         "quorum": node_service.cluster.reaches_majority,
         "feature_level": feature_level_of(node_service.state),
         "account_limits": {"max_open_orders": limits.max_open_orders, "allowance": limits.allowance},
+        "max_batch": _max_batch(node_service.config),
         "voters": node_service.cluster.voters,
         **({"next_vote": node_service.cluster.next_vote} if node_service.cluster.next_vote else {}),
         **_conflicts(node_service),
@@ -306,6 +308,11 @@ def cluster_document(node_service: Node, *, sees_all: bool) -> dict[str, Any]:
         **({} if sees_all else {"digests_hidden": True}),
         "nodes": nodes,
     }
+
+
+def _max_batch(config: Config) -> int:
+    limits, rates = config.limits, filter(None, (config.key_requests_per_s, config.address_requests_per_s))
+    return min(limits.max_commands_per_request, limits.max_body_bytes // 1024, *rates)
 
 
 def _conflicts(node_service: Node) -> dict[str, object]:
