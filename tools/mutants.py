@@ -81,7 +81,7 @@ ORDERS: Final = Part(
         "engine.state.senders": "*",
         "serving.service.stamping": "*",
         "vocabulary.stamp_bytes": "*",
-        **whole("client.sending", "batch_sender sender"),
+        **whole("client.sending", "numbering planner repeats rules sender"),
         "tape.mirror": "*",
     },
     (
@@ -92,7 +92,9 @@ ORDERS: Final = Part(
         "tests/engine/test_stamps.py",
         "tests/serving/service/test_stamping.py",
         "tests/serving/api/test_stamps.py",
-        "tests/client/sending/test_*sender.py",
+        "tests/client/sending/test_planner.py",
+        "tests/client/sending/test_rules.py",
+        "tests/client/sending/test_sender.py",
         "tests/tape/test_*.py",
     ),
 )

@@ -39,7 +39,7 @@ from raftbook.vocabulary.types import Reason
 lazy from cli.common.decimals import NodeDecimals
 lazy from raftbook.client import RaftbookClient
 lazy from raftbook.client.policy.failures import GIVE_UP, is_cancellation
-lazy from raftbook.client.sending.outgoing import may_be_repeated
+lazy from raftbook.client.sending.repeats import may_be_repeated
 
 WAIT_S: Final = 10.0
 """How long to wait for a definite answer: twice as long as a command is valid by default."""

@@ -10,8 +10,7 @@ import msgspec
 from msgspec import UNSET
 
 from raftbook.client.connection import Connected
-from raftbook.client.sending.batch_sender import Mode
-from raftbook.client.sending.sender import DEFAULT_WAIT_S
+from raftbook.client.sending.sender import DEFAULT_WAIT_S, Mode
 from raftbook.client.transport.search import send_once
 from raftbook.client.values.answers import document_of
 from raftbook.client.values.arguments import (

@@ -15,12 +15,13 @@ from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes, checked_urls_of, is_https
 from raftbook.client.policy.slots import LaterRequest, SharedRequest
-from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.outgoing import is_definite
 from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import PendingCommands
 from raftbook.client.sending.pipelining import USUAL_BATCH, Pipeline, batch_size
+from raftbook.client.sending.planner import CallSettings
+from raftbook.client.sending.sender import Mode
 from raftbook.client.sending.session import Session
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.transport import binary
@@ -151,12 +152,12 @@ class ClusterConnection:
     def pipeline(self, window: int, batch: int | None, stall_timeout_s: float) -> Iterator[Pipeline]:
         size = batch_size(window, batch, self._max_batch)
         settings = CallSettings(Mode.PIPELINE, size, stall_timeout_s, stall_timeout_s, self.timeout_s)
-        sender = self.submitting.open_sender(settings)
+        planner = self.submitting.open_planner(settings)
         try:
             with self.leader as reported:
-                yield Pipeline(self.submitting, sender, window, reported, self.own, self.filled)
+                yield Pipeline(self.submitting, planner, window, reported, self.own, self.filled)
         finally:
-            self.submitting.close_sender(sender)
+            self.submitting.close_planner(planner)
 
     async def needed_account(self, account: AccountLike = UNSET) -> str:
         name = await self.own.name(self.get) if account is UNSET else self.account(account)

@@ -13,7 +13,8 @@ from raftbook.client.policy.nodes import (
     may_have_been_taken,
     unreachable,
 )
-from raftbook.client.sending.outgoing import LIFETIME_S, may_be_repeated, with_not_after
+from raftbook.client.sending.outgoing import LIFETIME_S, with_not_after
+from raftbook.client.sending.repeats import may_be_repeated
 from raftbook.errors import ProblemError, UnreachableError
 
 NEW = {"op": "new", "client_order_id": "a1"}

@@ -6,7 +6,8 @@ from datetime import UTC, datetime
 import pytest
 
 from raftbook.client.policy.failures import LostAnswerError
-from raftbook.client.sending.outgoing import Outgoing, may_be_repeated, outcome_unknown
+from raftbook.client.sending.outgoing import Outgoing, outcome_unknown
+from raftbook.client.sending.repeats import may_be_repeated
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.values.arguments import as_document

@@ -47,8 +47,9 @@ from raftbook.basics.durable_files import make_folder, write_whole
 from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.systems import state_folder
 from raftbook.client import RaftbookClient
-from raftbook.client.sending.outgoing import LIFETIME_S, may_be_repeated
+from raftbook.client.sending.outgoing import LIFETIME_S
 from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, retried
+from raftbook.client.sending.repeats import may_be_repeated
 from raftbook.client.values.arguments import ID_FIELDS, named_order_ids
 from raftbook.errors import InvalidCommandError, OutcomeUnknownError, RaftbookError
 from raftbook.extras.files.orders.lines import Line

@@ -1,9 +1,12 @@
 """Sends each command so that it runs exactly once. SENDING.md explains how.
 
 own_account.py          fills in the account where a call names none
-outgoing.py             PURE: a command on its way, with its time limit and its stamp
-sender.py               PURE: decides which commands are sent again, and to which node
-batch_sender.py         PURE: a sender that plans the requests of a call or a pipeline
+repeats.py              PURE: what is safe for commands without a stamp
+numbering.py            PURE: the source of stamps
+outgoing.py             PURE: a command on its way, with its time limit and its state
+rules.py                PURE: the table from each kind of answer to the next step
+sender.py               PURE: the queue, which stamps the commands and takes those steps
+planner.py              PURE: plans the requests of a call or a pipeline
 order_connection.py     one WebSocket for commands: its writes, its timer, and the node's silence
 call_connection.py      the order connection that plain calls share
 submitting.py           runs a call, over that connection or over HTTP

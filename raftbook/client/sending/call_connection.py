@@ -10,9 +10,9 @@ from typing import Final
 from msgspec import Struct
 
 from raftbook.client.policy.nodes import Nodes, another_may_serve
-from raftbook.client.sending.batch_sender import PlannedRequest
 from raftbook.client.sending.order_connection import STEP_S, Form, OrderConnection
 from raftbook.client.sending.outgoing import Outgoing
+from raftbook.client.sending.planner import PlannedRequest
 from raftbook.client.transport.binary import ORDER_OPERATIONS, order_bytes
 from raftbook.client.transport.health import SUSPECT_S, leave_if_failed, not_ready
 from raftbook.client.transport.http import MAX_REQUESTS, HttpExchange

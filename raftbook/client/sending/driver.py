@@ -14,10 +14,11 @@ from raftbook.client.policy.loops import OwningLoop
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, is_wrong_cluster, may_serve_later
 from raftbook.client.sending.guard import Guard
 from raftbook.client.sending.order_connection import STEP_S, Form, OrderConnection
-from raftbook.client.sending.outgoing import Outgoing, failure_of, is_definite, may_be_repeated, with_not_after
+from raftbook.client.sending.outgoing import Outgoing, failure_of, is_definite, with_not_after
 from raftbook.client.sending.own_account import OwnAccount, lacks_account
 from raftbook.client.sending.pending import PendingCommands
-from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, MAX_WAIT_S, Sender
+from raftbook.client.sending.repeats import earlier_copies, may_be_repeated
+from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, MAX_WAIT_S, Mode, Sender
 from raftbook.client.sending.submitting import Submitting, context_of
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.health import SUSPECT_S, another_ready_node, is_ready, leave_if_failed
@@ -138,7 +139,7 @@ class Driver:
                 raise UnreachableError(str(error)) from error
             staying.callback(self._pending.give_back, numbering := self._pending.take_numbering(os.getpid()))
             self._staying = staying.pop_all()
-        self._sender = Sender(context_of(self.http, self._nodes), numbering, self._done)
+        self._sender = Sender(context_of(self.http, self._nodes), Mode.SESSION, numbering, self._done)
         self.url = stream.url
         self._is_closing = False
         self._use(stream)
@@ -484,7 +485,8 @@ class Driver:
         if sender.leaving is not None:
             self.connection.leave(str(sender.leaving))
         elif sender.has_backlog:
-            self._problem = sender.retry_reason or self._problem
+            if sender.rewind is not None and sender.rewind.reason:
+                self._problem = sender.rewind.reason
             self._has_work.set()
 
     def _heard(self, report: Report, *, is_own: bool) -> None:
@@ -506,7 +508,7 @@ class Driver:
                 command.future.set_exception(failure_of([command], command.error))
                 if command.is_in_doubt and self._is_stalled and not self.connection.left.done():
                     self._abort()  # Keep the next command away from this stalled node.
-        elif command.copies and command.earlier_copies:
+        elif earlier_copies(command.copies, command.report):
             self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
             task.add_done_callback(self._fetching.discard)
         else:

@@ -7,9 +7,9 @@ from contextlib import nullcontext
 
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, may_serve_later
 from raftbook.client.policy.timeouts import running_timeout
-from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.order_connection import STEP_S
-from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, DEFAULT_WAIT_S, MAX_WAIT_S
+from raftbook.client.sending.planner import CallSettings
+from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, DEFAULT_WAIT_S, MAX_WAIT_S, Mode
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.transport.health import watching
 from raftbook.client.transport.stream_connection import (

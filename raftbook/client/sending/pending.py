@@ -20,8 +20,9 @@ from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes
 from raftbook.client.policy.slots import Slots
-from raftbook.client.sending.outgoing import Outgoing, submission_of, with_not_after
-from raftbook.client.sending.sender import Numbering
+from raftbook.client.sending.numbering import Numbering
+from raftbook.client.sending.outgoing import Outgoing, with_not_after
+from raftbook.client.sending.repeats import submission_of
 from raftbook.client.transport.health import is_ready, watching
 from raftbook.client.transport.http import FAILOVER_TIMEOUT_S, HttpExchange
 from raftbook.client.values.tables import documents_of

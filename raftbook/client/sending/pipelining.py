@@ -1,6 +1,6 @@
 """Sends many commands in order, without waiting for each answer.
 
-Three tasks share a BatchSender: one reads the input, one posts batches, and one asks for pending reports. The window
+Three tasks share a Planner: one reads the input, one posts batches, and one asks for pending reports. The window
 limits the commands whose reports were not yielded yet, so a slow cluster or a slow consumer slows down the input.
 """
 
@@ -16,9 +16,10 @@ from msgspec.structs import replace
 
 from raftbook.client.policy.failures import cause_of
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, may_serve_later
-from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender
-from raftbook.client.sending.outgoing import Outgoing, advice_for, is_duplicate
+from raftbook.client.sending.outgoing import Outgoing
 from raftbook.client.sending.own_account import Fill, OwnAccount
+from raftbook.client.sending.planner import ROUND_PAUSE_S, Planner
+from raftbook.client.sending.repeats import advice_for, is_duplicate
 from raftbook.client.sending.submitting import Submitting
 from raftbook.client.values.arguments import CommandLike, as_document, checked_commands, named_order_ids
 from raftbook.errors import OutcomeUnknownError, RaftbookError
@@ -66,13 +67,13 @@ class Pipeline:
     def __init__(
         self,
         submitting: Submitting,
-        sender: BatchSender,
+        planner: Planner,
         window: int,
         on_report: Callable[[Report], None],
         own: OwnAccount,
         fill: Fill,
     ) -> None:
-        self._submitting, self._sender, self._window = submitting, sender, window
+        self._submitting, self._planner, self._sender, self._window = submitting, planner, planner.sender, window
         self._on_report, self._own, self._fill = on_report, own, fill
         self.taken = 0
         """The number of commands that were taken from the input."""
@@ -90,8 +91,7 @@ class Pipeline:
 
         At most two batches may wait unsent, since the prices in queued orders go stale.
         """
-        sender = self._sender
-        return min(self._window - len(self._unanswered), 2 * sender.settings.batch - sender.unsent_count)
+        return min(self._window - len(self._unanswered), 2 * self._planner.settings.batch - len(self._sender.unsent))
 
     @property
     def has_failed(self) -> bool:
@@ -107,7 +107,7 @@ class Pipeline:
         position, unanswered = 0, self._unanswered
         try:
             while unanswered or not feeder.done():
-                oldest = islice(unanswered, self._sender.settings.batch)
+                oldest = islice(unanswered, self._planner.settings.batch)
                 if self._is_posting:
                     await self._changed.wait()
                 elif reported := list(takewhile(lambda command: command.report is not None, oldest)):
@@ -145,30 +145,30 @@ class Pipeline:
     async def _add(self, given: CommandLike) -> None:
         """Queues a command once there is room."""
         self.taken += 1
-        document, sender = as_document(given), self._sender
+        document, settings = as_document(given), self._planner.settings
         if self._own.must_wait([document]):
-            await retried(partial(self._fill, [document]), sender.settings.wait_s)
-        if document.get("op") not in _SHORT and sender.settings.batch > USUAL_BATCH:
-            sender.settings = replace(sender.settings, batch=USUAL_BATCH)
+            await retried(partial(self._fill, [document]), settings.wait_s)
+        if document.get("op") not in _SHORT and settings.batch > USUAL_BATCH:
+            self._planner.settings = replace(settings, batch=USUAL_BATCH)
         command = Outgoing(self._own.filled(document))
         while self.room <= 0 or self.has_failed:
             await self._changed.wait()
         self._unanswered.append(command)
-        sender.add(command, sender.settings.wait_s)
-        if sender.unsent_count == 1:
+        self._sender.add(command, settings.wait_s)
+        if len(self._sender.unsent) == 1:
             self._wake()
 
-    async def _post(self, sender: BatchSender) -> bool:
+    async def _post(self, planner: Planner) -> bool:
         self._is_posting = True
         try:
-            return await self._submitting.send_next(sender)
+            return await self._submitting.send_next(planner)
         finally:
             self._is_posting = False
 
-    async def _repeat(self, step: Callable[[BatchSender], Awaitable[bool]]) -> None:
+    async def _repeat(self, step: Callable[[Planner], Awaitable[bool]]) -> None:
         try:
             while True:
-                if await step(self._sender):
+                if await step(self._planner):
                     self._wake()
                     await asyncio.sleep(0)  # Let `_feed` fill the next batch.
                 else:
@@ -176,7 +176,7 @@ class Pipeline:
                         async with asyncio.timeout(self._sender.pause_s if step == self._post else None):
                             await self._changed.wait()
         except Exception as error:  # noqa: BLE001 (`run` raises it)
-            self._sender.give_up_all(error)
+            self._sender.give_up_batch(error)
             self._wake()
 
 

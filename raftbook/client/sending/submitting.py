@@ -1,4 +1,4 @@
-"""Sends the requests that a BatchSender plans, and passes the answers back to it (SENDING.md)."""
+"""Sends the requests that a Planner plans, and passes the answers back to it (SENDING.md)."""
 
 import asyncio
 import os
@@ -13,12 +13,13 @@ from raftbook.client.policy.failures import LostAnswerError, is_cancellation, lo
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes
 from raftbook.client.policy.slots import Slots
-from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, CallSettings, Mode, PlannedRequest
 from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.orphans import Cancel, cancels_by_sender
 from raftbook.client.sending.outgoing import Outgoing, failure_of, runs_of, with_not_after
 from raftbook.client.sending.pending import PendingCommands
-from raftbook.client.sending.sender import ANSWER_S, RETRY_S, Context
+from raftbook.client.sending.planner import ROUND_PAUSE_S, CallSettings, PlannedRequest, Planner
+from raftbook.client.sending.repeats import earlier_copies, has_decided
+from raftbook.client.sending.sender import ANSWER_S, RETRY_S, Context, Mode
 from raftbook.client.transport.health import watching
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.search import check_address
@@ -65,19 +66,18 @@ class Submitting:
         self._http, self._nodes, self._pending = http, nodes, pending
         self._of_loop = PerLoop(partial(_of_loop, http, nodes, pending, calls))
 
-    def open_sender(
-        self, settings: CallSettings, name: int | None = None, of_loop: _OfLoop | None = None
-    ) -> BatchSender:
-        """Returns the BatchSender of one call, for `close_sender`. It stamps under `name`, unless another call does so.
+    def open_planner(self, settings: CallSettings, name: int | None = None, of_loop: _OfLoop | None = None) -> Planner:
+        """Returns the Planner of one call, for `close_planner`. It stamps under `name`, unless another call does so.
 
         Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
         higher stamp number could then keep them from ever running.
         """
         of_loop = of_loop or self._of_loop.get()
         numbering = None if settings.mode is Mode.ONCE else self._pending.take_numbering(of_loop.process_id, name)
-        return BatchSender(of_loop.context, numbering, settings)
+        return Planner(of_loop.context, numbering, settings)
 
-    def close_sender(self, sender: BatchSender) -> None:
+    def close_planner(self, planner: Planner) -> None:
+        sender = planner.sender
         for command in () if sender.is_idle else sender.open_commands:  # The call was canceled.
             sender.note_outcome(command)
         if sender.numbering is not None:
@@ -98,24 +98,23 @@ class Submitting:
             slots = self._pending.slots_of_cancels.get()
             if not (only_cancels and await slots.take(limit_s)):
                 raise no_slot(limit_s)
-        sender = self.open_sender(settings, name, of_loop)
+        planner = self.open_planner(settings, name, of_loop)
+        sender, calls = planner.sender, of_loop.calls if settings.mode is Mode.CALL else None
         try:
-            sender.extend(commands)
+            planner.extend(commands)
             while not sender.is_idle:
-                calls = of_loop.calls if sender.is_call else None
-                has_worked = await self.send_next(sender, calls) or await self.follow_next(sender)
-                if not has_worked:
+                if not (await self.send_next(planner, calls) or await self.follow_next(planner)):
                     await asyncio.sleep(sender.pause_s or 0.0)
-            if sender.has_copies:
+            if any(command.copies for command in commands):
                 await self.fetch_earlier_copies(commands)
             if sender.failure is None:
                 slots.window.widen()
         except BaseException as error:
             if is_cancellation(error):
                 raise
-            sender.give_up_all(error)
+            sender.give_up_batch(error)
         finally:
-            self.close_sender(sender)
+            self.close_planner(planner)
             slots.give_back()
         if sender.failure is not None:
             raise failure_of(commands, sender.failure)
@@ -156,33 +155,33 @@ class Submitting:
                 return not cancels
             await asyncio.sleep(RETRY_S if batch else 0)
 
-    def send_next(self, sender: BatchSender, calls: CallConnections | None = None) -> Awaitable[bool]:
+    def send_next(self, planner: Planner, calls: CallConnections | None = None) -> Awaitable[bool]:
         """Sends the next batch; a single command over `calls`. Its result is False if there is none to send now."""
-        if not sender.is_idle and self._pending.hold_up(url := sender.choose_node()):
-            return self._hold(sender, url)
-        return self._exchange(sender, sender.next_post(), calls)
+        if not planner.sender.is_idle and self._pending.hold_up(url := planner.choose_node()):
+            return self._hold(planner, url)
+        return self._exchange(planner, planner.next_post(), calls)
 
-    async def _hold(self, sender: BatchSender, url: str) -> bool:
+    async def _hold(self, planner: Planner, url: str) -> bool:
         """Waits until the node at `url` has executed the client's commands that are pending at other nodes."""
-        if sender.pause_s:
+        if planner.sender.pause_s:
             return False
         outcome: bool | UnreachableError | ProblemError
         try:
-            await check_address(self._http, self._nodes, url, sender.hold_s + ANSWER_S)
-            outcome = await self._pending.wait_watching(url, sender.hold_s, self._nodes)
+            await check_address(self._http, self._nodes, url, planner.hold_s + ANSWER_S)
+            outcome = await self._pending.wait_watching(url, planner.hold_s, self._nodes)
         except (UnreachableError, ProblemError) as error:
             outcome = error
-        sender.was_held(outcome, has_majority=self._pending.has_majority)
+        planner.was_held(outcome, has_majority=self._pending.has_majority)
         return True
 
-    async def follow_next(self, sender: BatchSender) -> bool:
+    async def follow_next(self, planner: Planner) -> bool:
         """Asks for the oldest pending reports. Returns False if there are none."""
-        return await self._exchange(sender, sender.next_follow())
+        return await self._exchange(planner, planner.next_follow())
 
     async def _exchange(
-        self, sender: BatchSender, request: PlannedRequest | None, calls: CallConnections | None = None
+        self, planner: Planner, request: PlannedRequest | None, calls: CallConnections | None = None
     ) -> bool:
-        """Sends a request, if there is one, and passes its reports or its error to the sender."""
+        """Sends a request, if there is one, and passes its reports or its error to the planner."""
         if request is None:
             return False
         http, nodes, url, is_post = self._http, self._nodes, request.url, request.follows is None
@@ -193,16 +192,16 @@ class Submitting:
                 reports = [report]
             else:
                 async with watching(http, nodes, url, interrupts=request.may_be_dropped):
-                    reports = await self._over_http(request, sender.settings.busy_s)
-        except Exception as error:  # noqa: BLE001 (the sender decides)
-            sender.heard(request, error)
+                    reports = await self._over_http(request, planner.settings.busy_s)
+        except Exception as error:  # noqa: BLE001 (the planner decides)
+            planner.heard(request, error)
             if isinstance(error, ProblemError) and error.status == 429 and (slots := self._pending.slots.get()).running:
                 slots.window.narrow(slots.running)
             if not is_post:
                 await asyncio.sleep(ROUND_PAUSE_S)
         else:
-            sender.heard(request, reports)
-            if is_post and not sender.is_call and request.commands[0].stamp is None:
+            planner.heard(request, reports)
+            if is_post and planner.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
                 self._pending.note(url, request.commands)
         return True
 
@@ -236,11 +235,13 @@ class Submitting:
 
         It asks the current node, for at most FIRST_COPIES_S.
         """
-        if runs := runs_of((copy, one) for one in commands if one.copies for copy in one.earlier_copies):
+        copies = ((copy, one) for one in commands if one.copies for copy in earlier_copies(one.copies, one.report))
+        if runs := runs_of(copies):
             with suppress(Exception):  # After any failure, the commands keep the reports that they have.
                 async with asyncio.timeout(FIRST_COPIES_S):
                     for first, run in runs.items():
                         with suppress(UnreachableError, LostAnswerError, ProblemError):
                             request = PlannedRequest(self._nodes.current, run, 0, FIRST_COPIES_S, first, 0)
                             for command, report in zip(run, await self._over_http(request), strict=True):
-                                command.heard_of_copy(report)
+                                if command.report is not None and has_decided(report, command.report):
+                                    command.report = report

@@ -5,9 +5,10 @@ from functools import partial
 from typing import Final
 
 from raftbook.client.policy.failures import LostAnswerError
-from raftbook.client.sending.batch_sender import ROUND_PAUSE_S, BatchSender, CallSettings, PlannedRequest
+from raftbook.client.sending.numbering import Numbering
 from raftbook.client.sending.outgoing import Outgoing, with_not_after
-from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, Numbering, Sender
+from raftbook.client.sending.planner import ROUND_PAUSE_S, CallSettings, PlannedRequest, Planner
+from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, Mode, Sender
 from raftbook.errors import RaftbookError, UnreachableError
 from raftbook.extras.simulator.client_link import ClientLink, Message, copy_of
 lazy from raftbook.client.values.documents import Report
@@ -17,23 +18,24 @@ TIMER_S: Final = 0.001
 
 
 class BatchShell:
-    """Runs the client library's BatchSender in virtual time. Calls `on_idle` whenever no command is outstanding."""
+    """Runs the client library's Planner in virtual time. Calls `on_idle` whenever no command is outstanding."""
 
     def __init__(
         self, link: ClientLink, numbering: Numbering | None, settings: CallSettings, on_idle: Callable[[], None]
     ) -> None:
         self._link = link
-        self._sender = BatchSender(link.context, numbering, settings)
+        self._planner = Planner(link.context, numbering, settings)
+        self._sender = self._planner.sender
         self._on_idle = on_idle
         self._is_posting = self._is_following = self._is_canceled = False
 
     def add(self, commands: Sequence[Outgoing]) -> None:
         if self._sender.failure is None:
-            self._sender.extend(commands)
+            self._planner.extend(commands)
         self._step()
 
     def cancel(self) -> None:
-        """Stops driving the BatchSender, as if the caller's task had been canceled."""
+        """Stops driving the Planner, as if the caller's task had been canceled."""
         self._is_canceled = True
         self._step()
 
@@ -42,10 +44,10 @@ class BatchShell:
         if sender.is_idle or self._is_canceled:
             self._on_idle()
             return
-        if not self._is_posting and (request := sender.next_post()):
+        if not self._is_posting and (request := self._planner.next_post()):
             self._is_posting = True
             self._send(request)
-        if not self._is_following and (request := sender.next_follow()):
+        if not self._is_following and (request := self._planner.next_follow()):
             self._is_following = True
             self._send(request)
         if not self._is_posting and sender.pause_s is not None:
@@ -58,7 +60,7 @@ class BatchShell:
     def _heard(self, request: PlannedRequest, answer: list[Report] | RaftbookError) -> None:
         if self._is_canceled:
             return
-        self._sender.heard(request, answer)
+        self._planner.heard(request, answer)
         if request.follows is None:
             self._is_posting = False
             self._step()
@@ -77,7 +79,7 @@ class SessionShell:
         self, link: ClientLink, numbering: Numbering | None, wait_s: float, on_idle: Callable[[], None]
     ) -> None:
         self._link = link
-        self._sender = Sender(link.context, numbering, lambda _: None)
+        self._sender = Sender(link.context, Mode.SESSION, numbering)
         self._wait_s = wait_s
         self._on_idle = on_idle
         self._line: list[Message] = []

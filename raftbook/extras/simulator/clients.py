@@ -11,8 +11,9 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.batch_sender import CallSettings, Mode
-from raftbook.client.sending.sender import Numbering
+from raftbook.client.sending.numbering import Numbering
+from raftbook.client.sending.planner import CallSettings
+from raftbook.client.sending.sender import Mode
 from raftbook.errors import BusyError, MajorityNeededError, NotEnabledError, StorageFullError
 from raftbook.extras.simulator.adjustment_workload import AdjustmentFlow
 from raftbook.extras.simulator.client_link import ClientLink

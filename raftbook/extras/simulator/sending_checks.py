@@ -4,8 +4,9 @@ from collections.abc import Mapping, Sequence
 from itertools import combinations, pairwise
 from typing import NamedTuple
 
-from raftbook.client.sending.batch_sender import Mode
-from raftbook.client.sending.outgoing import Outgoing, is_definite, may_be_repeated, submission_of
+from raftbook.client.sending.outgoing import Outgoing, is_definite
+from raftbook.client.sending.repeats import may_be_repeated, submission_of
+from raftbook.client.sending.sender import Mode
 from raftbook.extras.simulator.world.invariants import Invariants
 from raftbook.extras.simulator.world.replay import require
 from raftbook.formats.json.views import command_to_json

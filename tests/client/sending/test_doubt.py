@@ -8,7 +8,9 @@ import pytest
 
 from raftbook.client.policy.failures import GIVE_UP, UnusableError, cause_of, leaves_doubt
 from raftbook.client.policy.nodes import Nodes, failure_of_all, is_passing_fault, may_serve_later, unreachable
-from raftbook.client.sending.outgoing import advice_for, failure_of, names_another_order, runs_of, with_not_after
+from raftbook.client.sending.outgoing import Phase, failure_of, runs_of, with_not_after
+from raftbook.client.sending.repeats import advice_for
+from raftbook.client.sending.rules import names_another_order
 from raftbook.client.transport.search import send_once
 from raftbook.errors import ConfigError, InvalidCommandError, OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
@@ -106,7 +108,7 @@ def test_an_outcome_unknown_error_lists_the_unanswered_commands():
     )
     assert failure_of(commands[2:], cause) is cause
     assert isinstance(failure_of(commands[::2], cause), OutcomeUnknownError)
-    assert str(failure_of([outgoing({"op": "replace"}, is_in_flight=True)], cause)).endswith(f"; {CHECK}.")
+    assert str(failure_of([outgoing({"op": "replace"}, phase=Phase.IN_FLIGHT)], cause)).endswith(f"; {CHECK}.")
 
 
 @pytest.mark.parametrize(("names", "said"), [("x", "x"), ("xy", "x and more")])

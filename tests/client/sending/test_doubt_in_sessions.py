@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from raftbook.client.policy.failures import LostAnswerError
-from raftbook.client.sending.batch_sender import PlannedRequest
 from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.order_connection import OrderConnection
+from raftbook.client.sending.planner import PlannedRequest
 from raftbook.client.sending.session import Session
 from raftbook.client.transport.binary import order_bytes
 from raftbook.client.transport.leader import LeaderPreference

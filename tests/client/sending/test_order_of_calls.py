@@ -5,10 +5,11 @@ import asyncio
 import httpx2
 import pytest
 
-from raftbook.client.sending.batch_sender import CallSettings, Mode
 from raftbook.client.sending.own_account import OwnAccount
 from raftbook.client.sending.pending import MAX_CALLS, PendingCommands
 from raftbook.client.sending.pipelining import MAY_BE_OWN_COPY, Pipeline, batch_size
+from raftbook.client.sending.planner import CallSettings
+from raftbook.client.sending.sender import Mode
 from raftbook.errors import OutcomeUnknownError, ProblemError, UnreachableError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
 from raftbook.vocabulary.stamps import Stamp, parse_stamp
@@ -207,13 +208,9 @@ async def unchanged(documents):
 
 async def piped(venue, commands, *, window=10, batch=1):
     noted = []
-    sender, fill = (
-        venue.submitting.open_sender(CallSettings(Mode.PIPELINE, batch, 6, 6, 5)),
-        unchanged,
-    )
-    lists = [
-        one async for one in Pipeline(venue.submitting, sender, window, noted.append, OwnAccount(), fill).run(commands)
-    ]
+    planner = venue.submitting.open_planner(CallSettings(Mode.PIPELINE, batch, 6, 6, 5))
+    pipeline = Pipeline(venue.submitting, planner, window, noted.append, OwnAccount(), unchanged)
+    lists = [one async for one in pipeline.run(commands)]
     assert [answer for one in lists for answer in one] == [*enumerate(noted)]
     assert max(map(len, lists)) <= batch
     return noted

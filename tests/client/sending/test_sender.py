@@ -5,9 +5,10 @@ from math import inf
 import pytest
 
 from raftbook.client.policy.failures import HeldUpError
-from raftbook.client.sending.batch_sender import HELD_UP_S, MAX_RENEWALS, Mode
+from raftbook.client.sending.numbering import MARGIN_NS, UNSTAMPED_S
 from raftbook.client.sending.outgoing import Outgoing, failure_of
-from raftbook.client.sending.sender import MARGIN_NS, UNSTAMPED_S, Sender
+from raftbook.client.sending.planner import HELD_UP_S, MAX_RENEWALS
+from raftbook.client.sending.sender import Mode, Sender
 from raftbook.client.values.arguments import Forwarded
 from raftbook.errors import OutcomeUnknownError, ProblemError
 from raftbook.formats.json.fields import MAX_VALID_FOR_S
@@ -197,13 +198,13 @@ def test_a_report_for_the_wrong_order_is_discarded(world, document, named):
 
 def test_an_unsent_batch_gets_new_deadlines_but_a_resent_batch_does_not(world):
     (command,) = world.call(NEW, mode=Mode.PIPELINE)
-    request = world.sender.next_post()
+    request = world.planner.next_post()
     assert request.leaves_by == HELD_UP_S
     world.now = 20
-    world.sender.heard(request, HeldUpError(""))
+    world.planner.heard(request, HeldUpError(""))
     world.step(LOST)
     world.now = 22
-    assert world.sender.next_post().leaves_by is None
+    assert world.planner.next_post().leaves_by is None
     assert command.document["not_after"] == 25 * 10**9
 
 
@@ -211,7 +212,7 @@ def test_the_deadline_of_a_delayed_batch_is_extended_a_limited_number_of_times(w
     world.call(NEW, mode=Mode.PIPELINE)
     for _ in range(MAX_RENEWALS):
         world.step(HeldUpError(""))
-    assert world.sender.next_post().leaves_by is None
+    assert world.planner.next_post().leaves_by is None
 
 
 def test_after_a_sender_id_rollover_the_next_command_waits_for_its_predecessor(world):
@@ -277,7 +278,7 @@ def test_a_sender_exposes_its_open_commands_and_its_retry_delay(world):
     sender.give_up(second, DOWN)
     assert (sender.open_commands, sender.has_backlog, sender.pause_s) == ([first, third], True, None)
     assert sender.take() == [first, third]
-    assert (sender.has_backlog, first.is_in_flight, first.times_sent, second.error) == (False, True, 1, DOWN)
+    assert (sender.has_backlog, first.is_in_doubt, first.times_sent, second.error) == (False, True, 1, DOWN)
     sender.answered(first, BUSY)
     assert (sender.has_backlog, sender.pause_s) == (True, None), "it waits for the other answer"
     world.now += 0.5
@@ -299,7 +300,7 @@ def test_a_session_fails_over_once_and_sends_nothing_until_reconnected(world):
 
 def test_a_command_completes_once_despite_later_answers(world):
     done = []
-    sender = Sender(world.context, world.numbering, done.append)
+    sender = Sender(world.context, Mode.SESSION, world.numbering, done.append)
     sender.add(command := Outgoing(NEW), 6)
     for answer in (report("pending"), report("accepted"), LOST):
         sender.take()

@@ -3,7 +3,7 @@
 import pytest
 
 from raftbook.client import RaftbookClient
-from raftbook.client.sending.outgoing import may_be_repeated
+from raftbook.client.sending.repeats import may_be_repeated
 from raftbook.client.values.arguments import as_document
 from raftbook.errors import InvalidCommandError
 from raftbook.vocabulary.commands import CancelAll

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import httpx2
 import pytest
 
-from raftbook.client.sending import batch_sender
+from raftbook.client.sending import planner
 from raftbook.client.transport import authentication
 from raftbook.cluster.config.cluster import LimitsConfig, SecurityConfig
 from raftbook.extras.local_cluster.tcp_proxy import TcpProxy
@@ -152,7 +152,7 @@ async def test_unanswered_orders_get_504_and_do_nothing_when_they_arrive_late(ve
     async with open_stream(venue.url) as client:
         await client.ask("new", **order("first"))
         taken = venue.node.taken
-        monkeypatch.setattr(batch_sender, "ANSWER_S", 0.05)
+        monkeypatch.setattr(planner, "ANSWER_S", 0.05)
         venue.link.cut()
         streamed = (await client.ask("new", **order("streamed"), wait_s=0.05))["error"]
         posted = await venue.post("/v1/commands", [NEW, NEW], wait_s=0.05)

@@ -4,8 +4,9 @@ from itertools import count
 
 import pytest
 
-from raftbook.client.sending.batch_sender import CallSettings, Mode
-from raftbook.client.sending.sender import Numbering
+from raftbook.client.sending.numbering import Numbering
+from raftbook.client.sending.planner import CallSettings
+from raftbook.client.sending.sender import Mode
 from raftbook.extras.simulator.client_link import ClientLink
 from raftbook.extras.simulator.client_shells import BatchShell
 from raftbook.extras.simulator.sending_checks import Call, Traced, check_calls

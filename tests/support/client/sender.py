@@ -4,9 +4,10 @@ from itertools import count
 
 from raftbook.client.policy.failures import LostAnswerError
 from raftbook.client.policy.nodes import Nodes
-from raftbook.client.sending.batch_sender import BatchSender, CallSettings, Mode
+from raftbook.client.sending.numbering import Numbering
 from raftbook.client.sending.outgoing import Outgoing
-from raftbook.client.sending.sender import Context, Numbering, Sender
+from raftbook.client.sending.planner import CallSettings, Planner
+from raftbook.client.sending.sender import Context, Mode, Sender
 from raftbook.errors import ProblemError, UnreachableError
 
 NEW = {"op": "new", "client_order_id": "a1"}
@@ -34,25 +35,26 @@ class World:
         self.context = Context(self.nodes, lambda: self.now, lambda: int(self.now * 1e9), lambda _: self.has_stamps)
 
     def session(self, *documents):
-        sender = Sender(self.context, self.numbering, lambda _: None)
+        sender = Sender(self.context, Mode.SESSION, self.numbering)
         for document in documents:
             sender.add(Outgoing(document), 6)
         return sender
 
     def call(self, *documents, mode=Mode.CALL, batch=100):
-        self.sender = BatchSender(self.context, self.numbering, CallSettings(mode, batch, 6, 10, 10))
-        self.sender.extend(commands := [*map(Outgoing, documents)])
+        self.planner = Planner(self.context, self.numbering, CallSettings(mode, batch, 6, 10, 10))
+        self.sender = self.planner.sender
+        self.planner.extend(commands := [*map(Outgoing, documents)])
         return commands
 
     def step(self, answer):
         """Answers the next request with an error, or with one report for each word. Returns what was asked."""
         self.now += self.sender.pause_s or 0
-        request = self.sender.next_post() or self.sender.next_follow()
+        request = self.planner.next_post() or self.planner.next_follow()
         asked = request.url, "follow" if request.follows else stamps(request.commands)
         if isinstance(answer, str):
             self.now += request.wait_s * ("pending" in answer)
             answer = [report(word, sequence) for sequence, word in enumerate(answer.split(), 1)]
-        self.sender.heard(request, answer)
+        self.planner.heard(request, answer)
         return asked
 
 

@@ -13,9 +13,9 @@ from websockets.protocol import Protocol, Side
 from raftbook.client.client import RaftbookClient
 from raftbook.client.connection import ClusterConnection
 from raftbook.client.policy.nodes import Nodes, may_have_been_taken
-from raftbook.client.sending.batch_sender import Mode
 from raftbook.client.sending.outgoing import Outgoing, outcome_unknown
 from raftbook.client.sending.own_account import OwnAccount
+from raftbook.client.sending.sender import Mode
 from raftbook.client.transport.authentication import Authenticator, ClusterClock
 from raftbook.client.transport.http import HttpExchange
 from raftbook.client.transport.membership import Membership

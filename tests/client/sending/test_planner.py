@@ -5,8 +5,9 @@ from math import inf
 import pytest
 
 from raftbook.client.policy.failures import HeldUpError, would_overtake
-from raftbook.client.sending.batch_sender import MAX_RENEWALS, ROUND_PAUSE_S, Mode
-from raftbook.client.sending.sender import MARGIN_NS
+from raftbook.client.sending.numbering import MARGIN_NS
+from raftbook.client.sending.planner import MAX_RENEWALS, ROUND_PAUSE_S
+from raftbook.client.sending.sender import Mode
 from raftbook.client.values.arguments import Forwarded
 from raftbook.errors import ProblemError, UnreachableError
 from raftbook.vocabulary.stamps import Stamp
@@ -49,7 +50,7 @@ def after(mode, *answers, documents=(NEW,), has_stamps=True, urls="abc", batch=1
 
 def next_request(world):
     world.now += world.sender.pause_s or 0
-    return world.sender.next_post() or world.sender.next_follow()
+    return world.planner.next_post() or world.planner.next_follow()
 
 
 def next_move(world):
@@ -86,13 +87,13 @@ class TestRequests:
     def test_polling_an_instance_for_a_report_uses_a_shorter_timeout_than_submitting(self, mode):
         world = after(mode, [report("pending")], documents=[REPLACE], has_stamps=False, urls="a")
         world.nodes.learn([])
-        assert (world.sender.attempt_s, next_request(world).wait_s) == (6, 2)
+        assert (world.planner.attempt_s, next_request(world).wait_s) == (6, 2)
 
-    @pytest.mark.parametrize("mode", Mode)
+    @pytest.mark.parametrize("mode", [CALL, ONCE, PIPELINE])
     def test_only_pipeline_mode_sends_concurrent_requests_and_renews_command_deadlines(self, mode):
-        sender = after(mode, documents=[NEW, NEW], batch=1).sender
-        assert (sender.next_post().leaves_by is not None) == (mode is PIPELINE)
-        assert (sender.next_post() is not None) == (mode is PIPELINE)
+        planner = after(mode, documents=[NEW, NEW], batch=1).planner
+        assert (planner.next_post().leaves_by is not None) == (mode is PIPELINE)
+        assert (planner.next_post() is not None) == (mode is PIPELINE)
 
     @pytest.mark.parametrize(("number", "until", "size"), [(2, 0, 2), (3, 0, 1), (2, 1, 1)])
     def test_commands_in_a_request_have_consecutive_stamps_with_the_same_expiry(self, number, until, size):
@@ -109,14 +110,14 @@ class TestRequests:
 
     def test_the_sender_polls_the_reports_of_one_batch_at_a_time(self):
         world = after(PIPELINE, [report("pending", 1)], [report("pending", 2)], documents=[NEW, NEW], batch=1)
-        request = world.sender.next_follow()
+        request = world.planner.next_follow()
         assert (request.follows, request.commands) == (("n1.1", 1), world.commands[:1])
 
     def test_the_sender_does_not_poll_for_a_command_that_it_resends(self):
-        sender = after(CALL, "pending").sender
-        assert sender.next_follow() is None
-        assert sender.next_post() is not None
-        assert sender.next_follow() is None
+        planner = after(CALL, "pending").planner
+        assert planner.next_follow() is None
+        assert planner.next_post() is not None
+        assert planner.next_follow() is None
 
     @pytest.mark.parametrize(("answers", "move"), [([], "post b"), (["pending"], "ask a")])
     def test_a_pipeline_does_not_switch_nodes_while_a_command_is_pending(self, answers, move):
@@ -215,22 +216,22 @@ class TestFailures:
 
     @pytest.mark.parametrize(("answers", "pause_s"), [([DOWN] * 3, ROUND_PAUSE_S), ([BUSY], 1)])
     def test_nothing_is_sent_during_a_retry_backoff(self, answers, pause_s):
-        sender = after(PIPELINE, *answers, documents=[NEW, NEW], batch=1).sender
-        assert (sender.pause_s, sender.next_post()) == (pause_s, None)
+        planner = after(PIPELINE, *answers, documents=[NEW, NEW], batch=1).planner
+        assert (planner.sender.pause_s, planner.next_post()) == (pause_s, None)
 
     def test_a_late_answer_to_a_superseded_request_is_ignored(self):
         world = after(PIPELINE, LOST)
-        world.sender.heard(old := next_request(world), LOST)
+        world.planner.heard(old := next_request(world), LOST)
         next_request(world)
-        world.sender.heard(old, FORBIDDEN)
+        world.planner.heard(old, FORBIDDEN)
         assert world.sender.failure is None
 
     def test_a_late_error_from_the_previous_node_causes_no_second_failover(self):
         world = after(PIPELINE, "pending", documents=[NEW, NEW], batch=1)
-        post, follow = world.sender.next_post(), world.sender.next_follow()
-        world.sender.heard(follow, DOWN)
-        assert world.sender.choose_node() == "b"
-        world.sender.heard(post, LOST)
+        post, follow = world.planner.next_post(), world.planner.next_follow()
+        world.planner.heard(follow, DOWN)
+        assert world.planner.choose_node() == "b"
+        world.planner.heard(post, LOST)
         assert (str(world.sender.leaving), next_move(world)) == ("a has failed", "post b")
 
 
@@ -256,7 +257,7 @@ class TestTimeLimits:
 
 class TestWaitForEarlierCommands:
     def test_the_wait_for_earlier_pending_commands_has_a_time_limit_in_every_send_mode(self):
-        assert [after(mode).sender.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
+        assert [after(mode).planner.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
 
     @pytest.mark.parametrize(
         ("mode", "waited_s", "outcome", "has_majority", "move"),
@@ -275,23 +276,23 @@ class TestWaitForEarlierCommands:
         self, mode, waited_s, outcome, has_majority, move
     ):
         world = after(mode, waited_s)
-        world.sender.was_held(outcome, has_majority=has_majority)
+        world.planner.was_held(outcome, has_majority=has_majority)
         assert next_move(world) == str(move)
 
     def test_the_sender_records_why_it_leaves_a_node_without_a_majority(self):
-        sender = after(CALL).sender
-        sender.was_held(False, has_majority=False)
-        assert str(sender.leaving) == str(would_overtake())
+        planner = after(CALL).planner
+        planner.was_held(False, has_majority=False)
+        assert str(planner.sender.leaving) == str(would_overtake())
 
     def test_an_error_while_waiting_for_earlier_commands_counts_as_a_node_failure(self):
-        sender = after(CALL, urls="a").sender
-        sender.was_held(DOWN, has_majority=True)
-        assert sender.leaving is sender.failure is DOWN
+        planner = after(CALL, urls="a").planner
+        planner.was_held(DOWN, has_majority=True)
+        assert planner.sender.leaving is planner.sender.failure is DOWN
 
     def test_the_default_deadline_excludes_the_time_spent_waiting_for_earlier_commands(self):
         world = after(PIPELINE)
-        world.sender.was_held(True, has_majority=True)
+        world.planner.was_held(True, has_majority=True)
         assert next_request(world).patience_s == 16
         world = after(CALL, DOWN, 2)
-        world.sender.was_held(True, has_majority=True)
+        world.planner.was_held(True, has_majority=True)
         assert next_request(world).commands[0].document["not_after"] == 7 * SECOND
