@@ -50,7 +50,7 @@ test-campaigns: $(VENV)/collected
 
 # The last three in one run, which is faster: some tests wait, while others compute.
 test-slow: $(VENV)/collected
-	$(PYTEST) --numprocesses 3 -m "wide or system or campaign"
+	$(PYTEST) --numprocesses 3 --no-loadscope-reorder -m "wide or system or campaign"
 
 # These run alone, since their three nodes and their many clients need both cores.
 ALONE := tests/system/test_storm.py tests/system/crowd \

@@ -19,7 +19,7 @@ from tests.support.effort import IS_LONG, tries
 from tests.support.memory_node import halts
 from tests.support.prepared_processes import prepare_histories
 from tests.support.virtual_loop import VirtualLoop
-from tests.tiers import NEEDS_LINUX, PLAIN_TIERS, leave_one_tier_each, may_have_quick_tests, tier_of
+from tests.tiers import NEEDS_LINUX, PLAIN_TIERS, leave_one_tier_each, may_have_quick_tests, mixed, tier_of
 
 PROJECT_ROOT = Path(__file__).resolve().parent.parent
 
@@ -71,8 +71,8 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
     """Marks each test with its tier, before `-m` selects, and gives the quick or wide tests of a file to one process.
 
     The file's fixtures are then made once. And xdist's work grows with the square of the number of groups, where each
@@ -82,6 +82,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if tier_of(item) in PLAIN_TIERS and item.get_closest_marker("xdist_group") is None:
             item.add_marker(pytest.mark.xdist_group(item.nodeid.partition("::")[0]))
+    yield
+    if "system" in config.option.markexpr:
+        items[:] = mixed(items)
 
 
 def pytest_asyncio_loop_factories(item: pytest.Item):

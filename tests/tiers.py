@@ -70,6 +70,15 @@ def leave_one_tier_each(items: list[pytest.Item]) -> None:
             raise pytest.UsageError(f"no tier would run the quick tests of {file}; is its `pytestmark` in a string?")
 
 
+def mixed(items: list[pytest.Item]) -> list[pytest.Item]:
+    """Spreads the system tests, which mostly wait, evenly among those that compute. Each file stays whole."""
+    files: dict[bool, dict[Path, list[pytest.Item]]] = {True: {}, False: {}}
+    for item in items:
+        files[tier_of(item) == "system"].setdefault(item.path, []).append(item)
+    places = [(at / len(kind), tests) for kind in files.values() for at, tests in enumerate(kind.values())]
+    return [item for _, tests in sorted(places, key=lambda place: place[0]) for item in tests]
+
+
 def seeds(count: int, *, quick: int, first: int = 0) -> list[object]:
     """`count` parameters from `first` on. The first `quick` of them are quick, and the others long."""
     assert 0 < quick < count

@@ -24,7 +24,7 @@ from tests.cluster.offline.written_node import ACME, NO_OP, ORIGIN, START_TIME, 
 from tests.engine.stamp_flow import REFUSAL
 from tests.support.sample_sessions import ONE_OF_EACH
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("log commands")]
 
 
 @pytest.fixture(scope="module")

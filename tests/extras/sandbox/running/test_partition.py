@@ -7,7 +7,7 @@ from raftbook.errors import ProblemError
 from raftbook.sandbox import Sandbox
 from tests.support.waiting import block_until
 
-pytestmark = pytest.mark.system
+pytestmark = [pytest.mark.system, pytest.mark.xdist_group("three nodes in a sandbox")]
 
 DEADLINE_S = 120
 ORDER = {"symbol": "BTCUSDT", "account": "bot", "side": "buy", "quantity": "0.01", "price": "50000", "valid_for_s": 600}
