@@ -12,7 +12,7 @@ from raftbook.cluster.node.known_nodes import KeptNodes, founders_of, known_node
 from raftbook.cluster.offline.node_folder import ReadOnlyDisk
 from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.cluster.replication.membership import is_majority
-from raftbook.cluster.replication.network.binding import why_apart
+from raftbook.cluster.replication.network.binding import is_left_behind, why_apart
 from raftbook.cluster.replication.network.inquiry import Greeting, inquire
 from raftbook.cluster.replication.network.messages import Binding, ClusterNotice
 from raftbook.cluster.replication.storage.log_segments import Identity
@@ -29,6 +29,12 @@ def may_have_log(greeting: Greeting) -> bool:
     if greeting.hello is None:
         return True
     return not greeting.hello.fresh and (greeting.notice.binding is None or greeting.notice.commit_index > 0)
+
+
+def continues(greeting: Greeting, binding: Binding | None) -> bool:
+    """Whether the cluster of the greeting's sender was recovered or restored from the one in `binding`."""
+    theirs = greeting.notice.binding
+    return theirs is not None and is_left_behind(ClusterNotice(binding, commit_index=1), theirs)
 
 
 def ask_nodes(
@@ -51,14 +57,14 @@ def ask_members(
 ) -> dict[tuple[str, Address], Greeting]:
     """Probes the other nodes, and returns the greetings of those that may have a log of the cluster in `binding`.
 
-    It tries their addresses in `table` and in the configuration, and takes a few seconds. Raises CertificateError if
-    the configured TLS files are missing.
+    That includes a cluster that was recovered or restored from it. It tries the addresses in `table` and in the
+    configuration, and takes a few seconds. Raises CertificateError if the configured TLS files are missing.
     """
     peers = known_nodes(config, node_id, table, binding, with_observers=True).peers
     greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
 
     def may_be_member(peer: str, greeting: Greeting) -> bool:
-        if greeting.hello is None:
+        if greeting.hello is None or continues(greeting, binding):
             return True
         is_apart = why_apart(node_id, ClusterNotice(binding), peer, greeting.notice) is not None
         return greeting.hello.node_id == peer and not is_apart
@@ -94,7 +100,7 @@ def ask_for_progress(config: Config, node_id: str, node: StoredNode) -> Progress
     try:
         for (peer, _), greeting in ask_members(config, node_id, table, node.binding).items():
             # Skip a node that names no commit index: it refused, or runs a release without cluster ids.
-            if greeting.notice.commit_index:
+            if greeting.notice.commit_index and not continues(greeting, node.binding):
                 told[peer] = greeting.notice.commit_index
         doubt = "no answer came from " + " or ".join(voter for voter in voters if voter not in (node_id, *told))
     except CertificateError as error:

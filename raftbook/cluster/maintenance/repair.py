@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.config.cluster import Address, Config
-from raftbook.cluster.maintenance.inquiries import ask_members
+from raftbook.cluster.maintenance.inquiries import ask_members, continues
 from raftbook.cluster.member.signing_key import copy_key
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
@@ -159,6 +159,12 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
     table = KeptNodes.read(storage.disk).newest(storage.state)
     voters = storage.journal.newest_list.voters or founders_of(config, table)
     greetings = ask_members(config, node_id, table, storage.binding)
+    for (peer, (host, port)), greeting in greetings.items():
+        if continues(greeting, storage.binding):
+            raise MajorityNeededError(
+                f"{peer} at {host}:{port} was recovered or restored, and already continues this cluster. So nothing "
+                f"was changed. Run `raftbook node rebuild` here. If {peer} runs by mistake, stop it first"
+            )
     running = {peer for peer, _ in greetings}
     # Check the voters of both the log and the saved list of nodes: the log may be too old to know who votes now.
     for electorate in (voters, tuple(record.node_id for record in table.values() if record.is_voter)):

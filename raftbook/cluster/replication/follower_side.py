@@ -143,7 +143,8 @@ class FollowerSide:
         """Replies once the log is on disk. `index` is the last matching index or, on failure, the rejected one."""
         term, is_trusted, settings = self._core.term, self._voter_side.is_trusted, self._settings
         self._outbox.send(peer, AppendReply(term, index, next_index, success=success, is_trusted=is_trusted))
-        sync_s = max(self._disk.last_sync_s, self._disk.waited_s)
+        # With nothing to write, the reply has left already, and the last sync may be long ago.
+        sync_s = 0.0 if self._journal.is_durable else max(self._disk.last_sync_s, self._disk.waited_s)
         is_slow = settings.election_timeout_min_s < sync_s < settings.slowest_sync_s
         if is_slow and is_trusted and self._protocol_versions.get(peer, 0) >= NOTICES_VERSION:
             self._transport.send(peer, DiskNotice(term, round(1_000 * sync_s)))

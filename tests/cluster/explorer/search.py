@@ -177,19 +177,17 @@ def draw_actions(random, machines, count, stress, victim):
 
 
 def draw_twist(random, machines, victim):
-    """The first actions after a situation: nothing, a crash, a new link, or a link that is late for a moment.
-
-    With a late link, all that was held may arrive meanwhile.
-    """
+    """The first actions after a situation: nothing, a crash, a new link, or links that are late for a moment."""
     choice = random.choice
     link = random.sample(
         [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
     )
     new = [("meet", *link), ("beat",)]
     late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",), ("flow",)]
-    late = [*choice(([], [("release_all",)])), *late]
+    mute = [("release_all",), ("connect",), ("beat",), ("hold", victim, "all"), ("flow", ALL, random.randrange(99))]
+    mute += [("release_all",), ("round",)]
     some = ("flow", random.randrange(1, 16), random.randrange(99))
-    return choice(([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late]))
+    return choice(([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late], mute))
 
 
 def situations(node):
@@ -218,7 +216,11 @@ def situations(node):
             bool(world.wires.get((leader.node_id, node.node_id))) and leader.journal.commit_index > log.commit_index
         )
         if leader is not node and (leader.raft.leads or (has_news and leader.node_id == raft.leader)):
-            is_behind = log.commit_index < leader.journal.base_index
+            # Of the newest leader, a snapshot matters. Of an older one, it is how far its waiting messages reach.
+            wire = world.wires.get((leader.node_id, node.node_id), ())
+            reach = max((getattr(one, "commit_index", 0) for one in wire if hasattr(one, "term")), default=0)
+            base_index = world.leader.journal.base_index
+            is_behind = log.commit_index < base_index and (leader is world.leader or reach > base_index)
             is_heard = known is not None and known.term == leader.raft.term
             leaders.append((leader is world.leader, leader.node_id in raft.voters, is_heard, is_behind))
     if lags:

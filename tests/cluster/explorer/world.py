@@ -131,7 +131,9 @@ class World:
         groups += [[add_node(name, is_voter=True)] for name in voters[len(self.founders) :]]
         commands, sequence = [NO_OP_COMMAND], 1
         for group in groups if self.shape.level > 1 else [[Tick()]]:
-            run = RawRun(CONFIGURATION_ORIGIN, sequence, tuple(map(encode_command, group)))
+            run = RawRun(
+                CONFIGURATION_ORIGIN if self.shape.level > 1 else "n1.0", sequence, tuple(map(encode_command, group))
+            )
             commands.append(REGULAR_COMMAND + encode_entry(EPOCH_NS, [run]))
             sequence += len(group)
         if self.shape.level > 1:
@@ -543,9 +545,11 @@ class World:
         """Whether the trusted ones of `nodes` are a majority of each list of voters that may still count."""
         logs = [node.journal for node in self.known]
         newest = max(logs, key=lambda log: log.commit_index)
-        lists = {newest.committed_voters or self.founders}
-        lists |= {one.voters for log in logs for one in log._lists if one.voters and one.index > newest.commit_index}
-        able = [one.node_id for one in nodes if one.journal.durable_index and one.raft.is_trusted]
+        lists, committed = {newest.committed_voters or self.founders}, newest.commit_index
+        lists |= {one.voters for log in logs for one in log._lists if one.voters and one.index > committed}
+        able = [one for one in nodes if one.journal.durable_index and one.raft.is_trusted]
+        # A founder that has missed the end of the founding cannot tell that from a lost disk.
+        able = [one.node_id for one in able if not one.member._is_founding or _may_found(one.journal, committed)]
         able = [name for name in able if self.nodes[name].folder.wal._image.state.is_trusted]
         return all(is_majority(voters, able) for voters in lists)
 
@@ -680,6 +684,10 @@ class World:
             return "the voters are not those of the table"
         removed = [name for name in self.leader.connected if name in table and name not in names]
         return f"the removed node {removed[0]} still runs" if removed else ""
+
+
+def _may_found(journal, committed):
+    return journal.id_entry is not None or journal.last_index >= committed
 
 
 def _last_segment(disk):

@@ -11,10 +11,11 @@ from raftbook.cluster.maintenance import inquiries, repair
 from raftbook.cluster.maintenance.repair import vote_alone
 from raftbook.cluster.offline import StoredNode
 from raftbook.cluster.replication.network.inquiry import Greeting
-from raftbook.cluster.replication.network.messages import Binding, ClusterNotice, LogNotice
+from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Binding, ClusterNotice, Hello, LogNotice
 from raftbook.errors import DamagedLogError, DataFolderError, MajorityNeededError
 from raftbook.vocabulary.records import NodeRecord
 from tests.cluster.offline.written_node import ACME, WrittenNode
+from tests.support.certificates import security_of
 from tests.support.single_node import single_node
 
 THREE = load_config("local-3", {})
@@ -78,6 +79,28 @@ async def test_recovery_is_refused_if_a_peer_may_belong_to_another_cluster(node,
             await asyncio.to_thread(vote_alone, config, "n1", tmp_path, accept_loss=True)
     assert "have their logs" not in str(refused.value)
     assert lists_of_voters(node) == []
+
+
+async def test_recovery_is_refused_if_a_peer_answers_but_tls_fails(node, tmp_path):
+    """Wrong TLS files are just what makes a node miss its majority."""
+    node.close()
+    async with single_node(tmp_path / "other") as without_tls:
+        n1, n2, n3 = THREE.nodes
+        nodes = (n1, replace(n2, peer_address=without_tls.config.nodes[0].peer_address), n3)
+        config = replace(THREE, nodes=nodes, security=security_of(tmp_path / "tls", ["n1"]))
+        with pytest.raises(MajorityNeededError, match="may still have its majority"):
+            await asyncio.to_thread(vote_alone, config, "n1", tmp_path, accept_loss=True)
+    assert lists_of_voters(node) == []
+
+
+def test_recovery_is_refused_if_a_node_answers_that_was_recovered_already(node, tmp_path, monkeypatch):
+    node.close()
+    old_id = vote_alone(THREE, "n1", tmp_path, accept_loss=True).cluster_id
+    recovered = ClusterNotice(Binding("1" * 32, 4, is_recovered=True, earlier_ids=(old_id,)), 4)
+    greeting = Greeting(Hello(PROTOCOL_VERSION, THREE.cluster.name, "n2", 1, False, 1), recovered)
+    monkeypatch.setattr(inquiries, "inquire", lambda _asker, peer, *_: greeting if peer == "n2" else None)
+    with pytest.raises(MajorityNeededError, match=r"n2 at .* already continues this cluster"):
+        vote_alone(THREE, "n1", tmp_path, accept_loss=True)
 
 
 @pytest.mark.parametrize(

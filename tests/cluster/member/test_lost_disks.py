@@ -7,14 +7,17 @@ from msgspec.structs import replace
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.member.proposer import Proposer
+from raftbook.extras.simulator.accident_checks import AccidentChecks
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
+from raftbook.extras.simulator.world.invariants import Invariants
 from raftbook.extras.simulator.world.settings import ClusterSettings, add_node, founders_of
 from raftbook.vocabulary.commands import RemoveNode, Tick
 
 
 @contextmanager
-def settled(**settings):
-    with SimulatedCluster(seed=1, settings=ClusterSettings(founders=founders_of(3), **settings)) as cluster:
+def settled(checks=Invariants, **settings):
+    settings = ClusterSettings(founders=founders_of(3), **settings)
+    with SimulatedCluster(seed=1, settings=settings, checks=checks) as cluster:
         cluster.settle()
         cluster.run_for(1.0)
         yield cluster, cluster.settle()
@@ -51,6 +54,28 @@ def test_without_a_cluster_id_an_empty_founder_elects_no_node_that_has_committed
         n5.start()
         cluster.run_for(4.0)
         assert cluster.checks.leaders == leaders
+
+
+def test_a_founder_whose_new_cluster_broke_off_elects_no_node_of_the_old_one():
+    """Only n3 has the last command. The new cluster has a leader's first entry, but no id yet."""
+    with settled(AccidentChecks) as (cluster, leader):
+        for name in ("n4", "n5"):
+            execute(cluster, leader, add_node(name, is_voter=True))
+            cluster.add_node()
+        cluster.settle()
+        n1, n2, n3, n4, n5 = cluster.nodes.values()
+        n4.kill()
+        n5.kill()
+        execute(cluster, n3, Tick())
+        n3.kill()
+        for node in (n1, n2):
+            start_from(node, {})
+        cluster.wait(lambda: n1.leads or n2.leads)
+        (n2 if n1.leads else n1).kill()
+        n4.start()
+        n5.start()
+        cluster.run_for(5.0)
+        assert [node.raft.term for node in (n4, n5)] == [n3.journal.term] * 2
 
 
 @pytest.mark.interpreted

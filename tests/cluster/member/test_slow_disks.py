@@ -58,6 +58,30 @@ def test_a_leader_whose_disk_hangs_resigns_if_the_others_can_write(sync_s, withi
         execute(cluster, cluster.others(leader)[0], 2 + 10 * sync_s)
 
 
+@pytest.mark.parametrize("stall_s", [3.0, 5.5])
+def test_a_hung_leader_resigns_soon_after_a_stall_of_all_disks_has_ended_at_the_others(stall_s):
+    with with_syncs_of(0.005) as (cluster, leader):
+        for node in cluster.running:
+            node.stall_disk()
+        leader.run(lambda: leader.enter([Tick()]))
+        cluster.run_for(stall_s)
+        assert leader.leads
+        for node in cluster.others(leader):
+            node.resume_disk()
+        execute(cluster, cluster.others(leader)[0], 5.0)
+
+
+def test_two_slow_disks_trade_beside_a_fast_one_that_is_full():
+    with with_syncs_of(0.005) as (cluster, leader):
+        slow, full = cluster.others(leader)
+        full.disk.capacity_bytes = full.disk.used_bytes()
+        cluster.wait(lambda: full.member.storage_full)
+        cluster.run_for(1.0)
+        leader.sync_s = slow.sync_s = (2.0, 2.0)
+        for _ in range(3):
+            execute(cluster, leader, 9)
+
+
 def test_a_slow_leader_stays_if_no_majority_can_do_without_its_disk():
     with with_syncs_of(2.0) as (cluster, leader):
         execute(cluster, leader, 9)
