@@ -666,6 +666,8 @@ class World:
     def _what_is_wrong(self, core, orders, *, is_whole):
         """Enters an order at each member of `core`, and says what is still to happen."""
         table = max((node.state for node in self.known), key=lambda state: state.index).exchange.nodes
+        if not table and self.clusters > 1:
+            self.raise_level()  # At level 1, a recovered log names no other node. The manual asks for this step.
         names = [name for name, record in table.items() if record.removed_at is None] or self.founders
         members = [node for node in core if node.node_id in names]
         if not is_whole and table and not self._can_work(members):
