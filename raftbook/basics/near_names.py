@@ -42,11 +42,20 @@ def one_typo_away(names: Iterable[str], known: Iterable[str]) -> dict[str, str]:
     Names that differ only in digits are not typos, since each new numbered account is that near to an old one.
     """
     patterns: dict[str, str] = {}
+    ends: set[str] = set()
     for other in known:
         lower = other.lower()
         patterns |= dict.fromkeys((lower, *(f"{lower[:at]}?{lower[at + 1 :]}" for at in range(len(lower)))), other)
-    near = ((name, patterns[slip]) for name in names for slip in slips(name.lower(), "?") if slip in patterns)
+        ends.update(_ends(lower, len(lower) - 1), _ends(lower, len(lower) + 1))
+    suspects = [name for name in names if not ends.isdisjoint(_ends(lower := name.lower(), len(lower)))]
+    near = ((name, patterns[slip]) for name in suspects for slip in slips(name.lower(), "?") if slip in patterns)
     return {name: other for name, other in near if name.translate(_NO_DIGITS) != other.translate(_NO_DIGITS)}
+
+
+def _ends(text: str, length: int) -> tuple[str, str]:
+    """Returns the start and the end of the text. One typo in a name of this `length` cannot change both."""
+    size = max(0, (length - 1) // 2)
+    return text[:size], text[len(text) - size :]
 
 
 def check_symbol(symbol: str, known: Iterable[str]) -> None:

@@ -44,6 +44,7 @@ from cli.extras.files.order_file import (
 from cli.extras.files.payees import check_payees
 from cli.extras.files.repeats import refuse_repeats, way_to_new_orders
 from raftbook.basics.durable_files import make_folder, write_whole
+from raftbook.basics.garbage_collector import rare_looks
 from raftbook.basics.line_numbers import lines_named
 from raftbook.basics.systems import state_folder
 from raftbook.client import RaftbookClient
@@ -74,7 +75,8 @@ def submit_file(file: str, options: FileOptions, *, access: Access, output: Outp
     If the connection breaks, prints the reports that have arrived, then raises OutcomeUnknownError or another error.
     """
     lost_answers = LostAnswers(default_path())
-    with commands_of(file, options, access, NodeDecimals(access), lost_answers, ACCOUNT_RETRY_S) as (commands, count):
+    reading = commands_of(file, options, access, NodeDecimals(access), lost_answers, ACCOUNT_RETRY_S)
+    with rare_looks(), reading as (commands, count):
         bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
             with progress_bar("submitting", count) as advance:

@@ -39,6 +39,7 @@ LINES_NAMED: Final = 5
 _MADE_ID_PREFIX: Final = "file-"
 
 _UNNAMED: Final = "unnamed"
+_DECODED: Final = ("op", *ID_FIELDS.values())
 _encoder: Final = msgspec.json.Encoder(order="sorted")
 _document_decoder: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _orders_decoder: Final = msgspec.json.Decoder(list[dict[str, msgspec.Raw]])
@@ -75,7 +76,7 @@ class FileOptions(NamedTuple):
         )
 
 
-class FileCommand(NamedTuple):
+class FileCommand(msgspec.Struct, frozen=True):
     """A command ready to send. `order_key` is a hash of its fields if it needs a generated client id, else None."""
 
     line: int
@@ -158,7 +159,7 @@ def _document_of(text: bytes | msgspec.Raw) -> Json:
     """Returns the fields of a JSON object. Most values stay raw JSON, so that numbers keep their exact digits."""
     values = respelled(_document_decoder.decode(text))
     document: Json = {**values}
-    for name in ("op", *ID_FIELDS.values()):
+    for name in _DECODED:
         if name in values:
             document[name] = msgspec.json.decode(values[name])
     if "orders" in values:  # Parse them, so that a list's id does not depend on its JSON layout.

@@ -12,7 +12,7 @@ from msgspec import UNSET
 from raftbook.basics.near_names import nearest
 from raftbook.basics.references import id_text
 from raftbook.client.values.ids import random_id
-from raftbook.client.values.own_ids import ID_NAMES, AccountLike, IdLike, with_text_ids
+from raftbook.client.values.own_ids import ID_NAMES, ONLY_TEXT, AccountLike, IdLike, with_text_ids
 from raftbook.client.values.plain_values import is_frame, plain, plain_fields, rows_of
 from raftbook.errors import InvalidCommandError
 from raftbook.formats.json import OPERATIONS, command_to_json, dumps, fields_from_json, value_of_field
@@ -83,17 +83,23 @@ def as_document(command: CommandLike, new_id: Callable[[], str] = random_id) -> 
 
 
 def _document(command: _Fields, new_id: Callable[[], str], with_ids: Callable[[_Fields], _Fields]) -> _Fields:
+    if not ONLY_TEXT.issuperset(map(type, command.values())):
+        command = _with_plain_values(command, with_ids)
+    document = _in_own_names(command)
+    if (field := missing_id(document)) is not None:
+        return {**document, field: new_id()}
+    return {**document}  # A copy: the caller may reuse its dict while this command waits.
+
+
+def _with_plain_values(command: _Fields, with_ids: Callable[[_Fields], _Fields]) -> _Fields:
     command = plain_fields(with_ids(command))
     array = "orders" if "orders" in command else "legs" if "legs" in command else None
     if array is not None and isinstance(items := _rows_if_frame(command[array], array), list | tuple):
         copies = [dict(plain_fields(with_ids(one))) if isinstance(one, Mapping) else one for one in items]
         if array == "legs" and any(isinstance(one, dict) and one.get("account", "") is None for one in copies):
             raise InvalidCommandError(_NO_ACCOUNT, "legs")
-        command = {**command, array: copies}
-    document = _in_own_names(command)
-    if (field := missing_id(document)) is not None:
-        return {**document, field: new_id()}
-    return {**document}  # A copy: the caller may reuse its dict while this command waits.
+        return {**command, array: copies}
+    return command
 
 
 @cache
@@ -112,20 +118,22 @@ def new_order(side: str, symbol: str, fields: Mapping[str, object]) -> dict[str,
     Raises TypeError for an unknown field, and for a price of None that would make it a market order.
     """
     # Refuse unknown fields. Otherwise a misspelled price would make a market order.
-    if unknown := sorted(fields.keys() - _order_fields()):
-        near = nearest(field_named(unknown[0]) or unknown[0], _order_fields())
+    if not _order_fields().issuperset(fields):
+        unknown = min(fields.keys() - _order_fields())
+        near = nearest(field_named(unknown) or unknown, _order_fields())
         hint = f"did you mean {near[0]}?" if near else f"an order has {', '.join(sorted(_order_fields()))}"
-        raise TypeError(f"{unknown[0]}: unknown argument; {hint}")
+        raise TypeError(f"{unknown}: unknown argument; {hint}")
     if fields.get("account", UNSET) is None:
         raise TypeError(_NO_ACCOUNT)
     named = {name: value for name, value in fields.items() if value is not None and value is not UNSET}
-    # A price of None would take the limit from a stop or a peg too.
-    deciding = _PRICES[:1] if named.keys() & _PRICES else _PRICES
-    if _DECIDE_THE_TYPE.isdisjoint(named) and (lacking := [one for one in deciding if fields.get(one, UNSET) is None]):
-        raise TypeError(
-            f"{lacking[0]}: got None, so nothing was sent; give a value, leave {lacking[0]} out, or name the "
-            'order_type, such as "market"'
-        )
+    if "price" not in named and _DECIDE_THE_TYPE.isdisjoint(named):
+        # A price of None would take the limit from a stop or a peg too.
+        for name in _PRICES if named.keys().isdisjoint(_PRICES) else _PRICES[:1]:
+            if fields.get(name, UNSET) is None:
+                raise TypeError(
+                    f"{name}: got None, so nothing was sent; give a value, leave {name} out, or name the order_type, "
+                    'such as "market"'
+                )
     has_limit = "price" in named or "peg" in named
     if "stop_price" in named or "trailing_percent" in named:
         order_type = "stop_limit" if has_limit else "stop"
@@ -214,7 +222,7 @@ def _in_own_names(command: Mapping[str, object]) -> Mapping[str, object]:
     and the node's answer says what is wrong.
     """
     op = command.get("op")
-    if isinstance(op, str) and op in OPERATIONS and command.keys() <= _all_fields():
+    if isinstance(op, str) and op in OPERATIONS and _all_fields().issuperset(command):
         return command
     try:
         own = fields_from_json(dumps(command))

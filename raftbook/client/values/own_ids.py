@@ -28,14 +28,13 @@ ID_NAMES: Final = frozenset(
         "owner",
     }
 )
-_TEXT: Final = frozenset({str})
+ONLY_TEXT: Final = frozenset({str})
 
 
 def with_text_ids(fields: Mapping[str, object]) -> Mapping[str, object]:
-    for name, value in () if _TEXT.issuperset(map(type, fields.values())) else fields.items():
-        if type(value) is not str and _names_id(name):
-            return {name: id_text(value) if _names_id(name) else value for name, value in fields.items()}
-    return fields
+    if ONLY_TEXT.issuperset(map(type, map(fields.__getitem__, filter(_names_id, fields)))):
+        return fields
+    return {name: id_text(value) if _names_id(name) else value for name, value in fields.items()}
 
 
 @lru_cache(256)
