@@ -81,7 +81,7 @@ ORDERS: Final = Part(
         "engine.state.senders": "*",
         "serving.service.stamping": "*",
         "vocabulary.stamp_bytes": "*",
-        **whole("client.sending", "numbering planner repeats rules sender"),
+        **whole("client.sending", "call numbering planner repeats rules sender"),
         "tape.mirror": "*",
     },
     (
@@ -92,6 +92,7 @@ ORDERS: Final = Part(
         "tests/engine/test_stamps.py",
         "tests/serving/service/test_stamping.py",
         "tests/serving/api/test_stamps.py",
+        "tests/client/sending/test_call.py",
         "tests/client/sending/test_planner.py",
         "tests/client/sending/test_rules.py",
         "tests/client/sending/test_sender.py",

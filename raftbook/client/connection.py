@@ -152,12 +152,8 @@ class ClusterConnection:
     def pipeline(self, window: int, batch: int | None, stall_timeout_s: float) -> Iterator[Pipeline]:
         size = batch_size(window, batch, self._max_batch)
         settings = CallSettings(Mode.PIPELINE, size, stall_timeout_s, stall_timeout_s, self.timeout_s)
-        planner = self.submitting.open_planner(settings)
-        try:
-            with self.leader as reported:
-                yield Pipeline(self.submitting, planner, window, reported, self.own, self.filled)
-        finally:
-            self.submitting.close_planner(planner)
+        with self.submitting.planning(settings) as planner, self.leader as reported:
+            yield Pipeline(self.submitting, planner, window, reported, self.own, self.filled)
 
     async def needed_account(self, account: AccountLike = UNSET) -> str:
         name = await self.own.name(self.get) if account is UNSET else self.account(account)

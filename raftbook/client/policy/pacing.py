@@ -75,7 +75,8 @@ class Window(Struct, gc=False):
 
     def widen(self, reports: float = 1) -> None:
         """Counts reports. The window grows by a quarter in each round trip."""
-        self.size = min(self.size + reports / 4, self.limit)
+        if self.size < self.limit:
+            self.size = min(self.size + reports / 4, self.limit)
 
     def reset(self) -> None:
         self.size = self.limit

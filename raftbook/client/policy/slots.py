@@ -38,10 +38,14 @@ class Slots:
         self._timer: asyncio.TimerHandle | None = None
         """The one timer of all waiting callers."""
 
+    def take_if_free(self) -> bool:
+        if is_free := self.running < self.window.size and not self._waiting:
+            self.running += 1
+        return is_free
+
     async def take(self, limit_s: float) -> bool:
         """Waits for a slot, which the caller must give back. Returns False after `limit_s` without `progress`."""
-        if self.running < self.window.size and not self._waiting:
-            self.running += 1
+        if self.take_if_free():
             return True
         loop = asyncio.get_running_loop()
         slot: asyncio.Future[bool] = loop.create_future()

@@ -7,6 +7,7 @@ outgoing.py             PURE: a command on its way, with its time limit and its 
 rules.py                PURE: the table from each kind of answer to the next step
 sender.py               PURE: the queue, which stamps the commands and takes those steps
 planner.py              PURE: plans the requests of a call or a pipeline
+call.py                 PURE: the commands of one call; a lone one mostly needs no planner
 order_connection.py     one WebSocket for commands: its writes, its timer, and the node's silence
 call_connection.py      the order connection that plain calls share
 submitting.py           runs a call, over that connection or over HTTP

@@ -508,7 +508,7 @@ class Driver:
                 command.future.set_exception(failure_of([command], command.error))
                 if command.is_in_doubt and self._is_stalled and not self.connection.left.done():
                     self._abort()  # Keep the next command away from this stalled node.
-        elif earlier_copies(command.copies, command.report):
+        elif command.copies and earlier_copies(command.copies, command.report):
             self._fetching.add(task := asyncio.create_task(self._answer_with_first_copy(command)))
             task.add_done_callback(self._fetching.discard)
         else:

@@ -87,10 +87,15 @@ class Outgoing:
     def is_repeatable(self) -> bool:
         return self.stamp is not None or may_be_repeated(self.document)
 
-    def note_pending(self, report: Report) -> None:
-        self.pending = report
-        if self.stamp is None and (copy := submission_of(report)) not in self.copies:
-            self.copies += (copy,)
+    def note(self, report: Report) -> None:
+        """Remembers what a pending or skipped report says about its copies."""
+        if report["status"] == "skipped":
+            self.pending = None
+            self.misses += report.get("reason") == "not_held"
+        elif report["status"] == "pending":
+            self.pending = report
+            if self.stamp is None and (copy := submission_of(report)) not in self.copies:
+                self.copies += (copy,)
 
 
 def runs_of(copies: Iterable[tuple[Submission, Outgoing]]) -> dict[Submission, list[Outgoing]]:

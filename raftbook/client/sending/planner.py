@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from raftbook.client.policy.failures import HeldUpError, LostAnswerError, would_overtake
-from raftbook.client.policy.nodes import another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
+from raftbook.client.policy.nodes import Nodes, another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
 from raftbook.client.policy.pacing import busy_pause_s
 from raftbook.client.sending.numbering import Numbering
 from raftbook.client.sending.outgoing import Outgoing, Phase, runs_of
@@ -66,6 +66,10 @@ class PlannedRequest(Struct):
         return self.follows is not None or self.commands[0].stamp is not None
 
 
+def longest_attempt_s(nodes: Nodes) -> float:
+    return MAX_WAIT_S if nodes.is_instance else ATTEMPT_WAIT_S  # An instance does the failover itself.
+
+
 class Planner:
     """Turns the commands of its `sender` into requests. The caller does the I/O, and chooses HTTP or a WebSocket.
 
@@ -73,10 +77,10 @@ class Planner:
     `heard`. The sender handles each command's answer, and the planner what concerns a whole request.
     """
 
-    def __init__(self, context: Context, numbering: Numbering | None, settings: CallSettings) -> None:
+    def __init__(self, context: Context, numbering: Numbering | None, settings: CallSettings, began_at: float) -> None:
         self.sender, self.settings = Sender(context, settings.mode, numbering), settings
         self._nodes, self._clock, self._mode = context.nodes, context.clock, settings.mode
-        self._deadline = context.clock() + settings.wait_s if settings.mode is Mode.CALL else inf
+        self._deadline = began_at + settings.wait_s if settings.mode is Mode.CALL else inf
         """The time at which the open commands are given up.
 
         A pipeline sets it only once a request has brought no result, and clears it at each result. So time in which the
@@ -113,14 +117,10 @@ class Planner:
 
     @property
     def attempt_s(self) -> float:
-        """The seconds that the next request lets the node wait for the execution.
-
-        An instance gets all the remaining time, up to MAX_WAIT_S, since it does the failover itself.
-        """
+        """The seconds that the next request lets the node wait for the execution."""
         if self._mode is Mode.ONCE:
             return self.settings.wait_s
-        longest_s = MAX_WAIT_S if self._nodes.is_instance else ATTEMPT_WAIT_S
-        return max(0.0, min(longest_s, self.settings.wait_s, self._deadline - self._clock()))
+        return max(0.0, min(longest_attempt_s(self._nodes), self.settings.wait_s, self._deadline - self._clock()))
 
     def next_post(self) -> PlannedRequest | None:
         self.choose_node()

@@ -46,7 +46,7 @@ def is_duplicate(report: Report) -> bool:
 
 def earlier_copies(copies: Sequence[Submission], last: Report | None) -> list[Submission]:
     """Returns the pending copies that may have run first, and so may have a better report than the `last` copy."""
-    if not copies or last is None or not (last["status"] == "rejected" or is_duplicate(last)):
+    if last is None or not (last["status"] == "rejected" or is_duplicate(last)):
         return []
     return [copy for copy in copies if copy != submission_of(last)]
 

@@ -11,12 +11,11 @@ from msgspec import Struct
 from raftbook.client.policy.nodes import Nodes
 from raftbook.client.policy.outcomes import Outcomes
 from raftbook.client.policy.pacing import Window, busy_pause_s
-from raftbook.client.sending.numbering import Numbering
+from raftbook.client.sending.numbering import MAX_AHEAD_NS, Numbering
 from raftbook.client.sending.outgoing import Outgoing, Phase, with_not_after
 from raftbook.client.sending.repeats import OpenOrders
 from raftbook.client.sending.rules import RULES, Answer, Case, Doubt, Step, error_of, kind_of_error, kind_of_report
 from raftbook.errors import ProblemError
-from raftbook.formats.json.fields import MAX_VALID_FOR_S
 lazy from raftbook.client.values.documents import Report
 
 DEFAULT_WAIT_S: Final = 6.0
@@ -34,7 +33,6 @@ PROBE_SIZE: Final = 250
 
 Each copy gets a report too, and nodes keep a limited number of reports. Too many copies could evict the first reports.
 """
-_MAX_AHEAD_NS: Final = int(MAX_VALID_FOR_S * 1e9)
 
 
 class Mode(Enum):
@@ -146,8 +144,7 @@ class Sender:
     def add(self, command: Outgoing, wait_s: float) -> None:
         """Queues a command. Its stamp stays valid for longer than `wait_s`. The caller must enforce that timeout."""
         assert self.failure is None, "the new command would run without an earlier one"
-        if wait_s > self._longest_wait_s:
-            self._longest_wait_s = min(wait_s, MAX_VALID_FOR_S)
+        self._longest_wait_s = max(self._longest_wait_s, wait_s)
         self.unsent.append(command)
 
     def take(self, limit: float | None = None) -> list[Outgoing]:
@@ -192,12 +189,10 @@ class Sender:
             if previous is None and self.mode is Mode.CALL and len(self.unsent) > 1:
                 # Let this stamp outlast all time limits of the call, so that its commands fit into one request.
                 ends = [end for one in self.unsent if type(end := one.given.get("not_after")) is int]
-                longest_s = min(max(ends, default=0) - now_ns, _MAX_AHEAD_NS) / 1e9
+                longest_s = min(max(ends, default=0) - now_ns, MAX_AHEAD_NS) / 1e9
                 self._longest_wait_s = max(self._longest_wait_s, longest_s)
-            needed_until, not_after = now_ns + int(self._longest_wait_s * 1e9), command.document.get("not_after")
-            if type(not_after) is int and not_after > needed_until:
-                needed_until = min(not_after, now_ns + _MAX_AHEAD_NS)
-            command.stamp = numbering.next_stamp(needed_until, 0 if previous is None else numbering.number)
+            after = 0 if previous is None else numbering.number
+            command.stamp = numbering.next_stamp(command.document, now_ns, self._longest_wait_s, after)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing, taken_count: int) -> bool:
         """Whether `command` may be sent while `previous` has no outcome, after so many others in the same request."""
@@ -241,14 +236,18 @@ class Sender:
         command.phase = Phase.WAITING
         if doubt is not Doubt.AS_BEFORE:
             command.may_be_taken = doubt is Doubt.YES
-        self._note(command, kind, answer)
+        if kind is Answer.DEFINITE:
+            command.pending = None
+            self._window.widen()
+        elif isinstance(answer, dict):
+            command.note(answer)
         for case, special in unless:
             if self._holds(case, command):
                 step = special
                 break
         match step:
             case Step.REPORT:
-                self._finish(command, cast("Report", answer), None)
+                self._finish(command, answer)
             case Step.FOLLOW:
                 command.phase = Phase.FOLLOWED
             case Step.REWIND:
@@ -284,17 +283,6 @@ class Sender:
         for command in commands:
             del self.sent[command]
         self._window.widen(inf if self.is_idle else len(commands))
-
-    def _note(self, command: Outgoing, kind: Answer, answer: Report | BaseException) -> None:
-        match kind:
-            case Answer.DEFINITE:
-                command.pending = None
-                self._window.widen()
-            case Answer.PENDING | Answer.PENDING_IN_PARTS:
-                command.note_pending(cast("Report", answer))
-            case Answer.TOO_EARLY | Answer.NOT_HELD | Answer.TOO_LATE:
-                command.pending = None
-                command.misses += kind is Answer.NOT_HELD
 
     def _holds(self, case: Case, command: Outgoing) -> bool:
         match case:
@@ -374,40 +362,50 @@ class Sender:
         """
         while not command.is_done:
             if self.mode is Mode.SESSION:
-                self._finish(command, None, error)
+                self._finish(command, error)
             else:
                 self.failure = error
-                self._finish(self.unsent.pop() if self.unsent else self.sent.popitem()[0], None, error)
+                self._finish(self.unsent.pop() if self.unsent else self.sent.popitem()[0], error)
 
     def give_up_batch(self, error: BaseException) -> None:
         for command in self.open_commands[:1]:
             self.give_up(command, error)
 
-    def _finish(self, command: Outgoing, report: Report | None, error: BaseException | None) -> None:
+    def _finish(self, command: Outgoing, outcome: Report | BaseException) -> None:
         assert not command.is_done, "a command has one outcome"
-        command.is_done, command.report, command.error = True, report, error
+        command.is_done = True
+        if isinstance(outcome, dict):
+            command.report = outcome
+        else:
+            command.error = outcome
         if command in self.sent:
             self._remove_sent(command)
         while self.unsent and self.unsent[0].is_done:
             self.unsent.popleft()
         if not (self.sent or self.unsent):
             self._window.reset()
-        self.note_outcome(command)
+        note_outcome(self.context, command)
         if self._on_done is not None:
             self._on_done(command)
 
-    def note_outcome(self, command: Outgoing) -> None:
-        """Passes the command's report or unknown outcome to `watch`, once its caller has stopped waiting."""
-        outcomes, report = self.context.outcomes, command.report
-        if outcomes is None or command.is_forwarded:
-            return
-        if report is not None:
-            if outcomes.listeners:
-                outcomes.reported([report])
-            if outcomes.doubts and command.stamp is not None and report.get("log_index"):
-                outcomes.fence(command.stamp, report)
-        elif command.is_in_doubt and command.document.get("op") != "cancel_after":
-            not_after = with_not_after(command.document, now_ns := self.context.log_time_ns()).get("not_after")
-            until_ns = not_after if isinstance(not_after, int) else now_ns + _MAX_AHEAD_NS
-            outcomes.forget_orphans(now_ns)
-            outcomes.doubt(command.stamp, until_ns, command.document)
+    def abandon(self) -> None:
+        """Call it if the caller stops waiting before all commands are done."""
+        for command in self.open_commands:
+            note_outcome(self.context, command)
+
+
+def note_outcome(context: Context, command: Outgoing) -> None:
+    """Passes the command's report or unknown outcome to `watch`, once its caller has stopped waiting."""
+    outcomes, report = context.outcomes, command.report
+    if outcomes is None or command.is_forwarded:
+        return
+    if report is not None:
+        if outcomes.listeners:
+            outcomes.reported([report])
+        if outcomes.doubts and command.stamp is not None and report.get("log_index"):
+            outcomes.fence(command.stamp, report)
+    elif command.is_in_doubt and command.document.get("op") != "cancel_after":
+        not_after = with_not_after(command.document, now_ns := context.log_time_ns()).get("not_after")
+        until_ns = not_after if isinstance(not_after, int) else now_ns + MAX_AHEAD_NS
+        outcomes.forget_orphans(now_ns)
+        outcomes.doubt(command.stamp, until_ns, command.document)

@@ -1,9 +1,9 @@
-"""Sends the requests that a Planner plans, and passes the answers back to it (SENDING.md)."""
+"""Sends the requests of calls and pipelines, and passes the answers to their planners (SENDING.md)."""
 
 import asyncio
 import os
-from collections.abc import Awaitable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final, NamedTuple, cast
 
@@ -13,6 +13,7 @@ from raftbook.client.policy.failures import LostAnswerError, is_cancellation, lo
 from raftbook.client.policy.loops import PerLoop
 from raftbook.client.policy.nodes import Nodes
 from raftbook.client.policy.slots import Slots
+from raftbook.client.sending.call import Call
 from raftbook.client.sending.call_connection import CallConnections
 from raftbook.client.sending.orphans import Cancel, cancels_by_sender
 from raftbook.client.sending.outgoing import Outgoing, failure_of, runs_of, with_not_after
@@ -66,59 +67,75 @@ class Submitting:
         self._http, self._nodes, self._pending = http, nodes, pending
         self._of_loop = PerLoop(partial(_of_loop, http, nodes, pending, calls))
 
-    def open_planner(self, settings: CallSettings, name: int | None = None, of_loop: _OfLoop | None = None) -> Planner:
-        """Returns the Planner of one call, for `close_planner`. It stamps under `name`, unless another call does so.
-
-        Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
-        higher stamp number could then keep them from ever running.
-        """
-        of_loop = of_loop or self._of_loop.get()
-        numbering = None if settings.mode is Mode.ONCE else self._pending.take_numbering(of_loop.process_id, name)
-        return Planner(of_loop.context, numbering, settings)
-
-    def close_planner(self, planner: Planner) -> None:
-        sender = planner.sender
-        for command in () if sender.is_idle else sender.open_commands:  # The call was canceled.
-            sender.note_outcome(command)
-        if sender.numbering is not None:
-            self._pending.give_back(sender.numbering)
+    @contextmanager
+    def planning(self, settings: CallSettings) -> Iterator[Planner]:
+        """Lends a pipeline its Planner, with a sender name that no call uses meanwhile."""
+        context, _, _, process_id = self._of_loop.get()
+        numbering = self._pending.take_numbering(process_id)
+        planner = Planner(context, numbering, settings, context.clock())
+        try:
+            yield planner
+        finally:
+            planner.sender.abandon()
+            self._pending.give_back(numbering)
 
     async def call(
         self, documents: Sequence[Mapping[str, object]], settings: CallSettings, name: int | None = None
     ) -> list[Report]:
-        """Runs one call from its place in the queue to its reports. See `submit_many` and `submit_once`."""
-        commands = [Outgoing(document) for document in documents]
+        """Runs one call from its place in the queue to its reports. It stamps under `name`, unless another call does.
+
+        Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
+        higher stamp number could then keep them from ever running.
+        """
+        context, slots, calls, process_id = self._of_loop.get()
+        commands, is_call = [*map(Outgoing, documents)], settings.mode is Mode.CALL
         for command in commands:
-            if "valid_for_s" in command.given and settings.mode is Mode.CALL:  # It counts from the call.
-                command.given = with_not_after(command.given, self._http.clock.now_ns())
-        of_loop = self._of_loop.get()
-        slots, limit_s = of_loop.slots, max(settings.wait_s, settings.busy_s, settings.timeout_s)
-        only_cancels = all(document.get("op") in _CANCELS for document in documents)
-        if not await slots.take(CANCEL_SLOT_WAIT_S if only_cancels else limit_s):
-            slots = self._pending.slots_of_cancels.get()
-            if not (only_cancels and await slots.take(limit_s)):
-                raise no_slot(limit_s)
-        planner = self.open_planner(settings, name, of_loop)
-        sender, calls = planner.sender, of_loop.calls if settings.mode is Mode.CALL else None
+            if "valid_for_s" in command.given and is_call:  # It counts from the call.
+                command.given = with_not_after(command.given, context.log_time_ns())
+        if not slots.take_if_free():
+            slots = await self._wait_for_slot(slots, documents, settings)
+        numbering = self._pending.take_numbering(process_id, name) if is_call else None
+        call = Call(context, numbering, settings, commands, context.clock())
         try:
-            planner.extend(commands)
-            while not sender.is_idle:
-                if not (await self.send_next(planner, calls) or await self.follow_next(planner)):
-                    await asyncio.sleep(sender.pause_s or 0.0)
-            if any(command.copies for command in commands):
-                await self.fetch_earlier_copies(commands)
-            if sender.failure is None:
+            if self._pending.hold_up(self._nodes.current) or (request := call.first_request()) is None:
+                await self._drive(call, calls if is_call else None)
+            elif not call.ends_with(answer := await self._ask(request, settings, calls)):
+                await self._tell(call.planner, request, answer)
+                await self._drive(call, calls)
+            if call.failure is None:
                 slots.window.widen()
         except BaseException as error:
             if is_cancellation(error):
+                call.planner.sender.abandon()
                 raise
-            sender.give_up_batch(error)
+            call.planner.sender.give_up_batch(error)
         finally:
-            self.close_planner(planner)
+            if numbering is not None:
+                self._pending.give_back(numbering)
             slots.give_back()
-        if sender.failure is not None:
-            raise failure_of(commands, sender.failure)
+        if call.failure is not None:
+            raise failure_of(commands, call.failure)
         return cast("list[Report]", [command.report for command in commands])
+
+    async def _wait_for_slot(
+        self, slots: Slots, documents: Sequence[Mapping[str, object]], settings: CallSettings
+    ) -> Slots:
+        """Returns the slots of which the call has got one."""
+        limit_s = max(settings.wait_s, settings.busy_s, settings.timeout_s)
+        only_cancels = all(document.get("op") in _CANCELS for document in documents)
+        if await slots.take(CANCEL_SLOT_WAIT_S if only_cancels else limit_s):
+            return slots
+        if only_cancels and await (reserved := self._pending.slots_of_cancels.get()).take(limit_s):
+            return reserved
+        raise no_slot(limit_s)
+
+    async def _drive(self, call: Call, calls: CallConnections | None) -> None:
+        """Sends the planner's requests until each command has its outcome."""
+        planner = call.planner
+        while not planner.sender.is_idle:
+            if not (await self.send_next(planner, calls) or await self.follow_next(planner)):
+                await asyncio.sleep(planner.sender.pause_s or 0.0)
+        await self.fetch_earlier_copies(call.commands)
 
     async def cancel_orphans(
         self, documents: Sequence[Mapping[str, object]], reports: Sequence[Report], settings: CallSettings
@@ -181,29 +198,35 @@ class Submitting:
     async def _exchange(
         self, planner: Planner, request: PlannedRequest | None, calls: CallConnections | None = None
     ) -> bool:
-        """Sends a request, if there is one, and passes its reports or its error to the planner."""
-        if request is None:
-            return False
-        http, nodes, url, is_post = self._http, self._nodes, request.url, request.follows is None
+        if request is not None:
+            await self._tell(planner, request, await self._ask(request, planner.settings, calls))
+        return request is not None
+
+    async def _ask(
+        self, request: PlannedRequest, settings: CallSettings, calls: CallConnections | None
+    ) -> list[Report] | Exception:
+        """Sends a request, and returns its reports or its error."""
+        http, nodes, url = self._http, self._nodes, request.url
         try:
             if nodes.needs_probe(url):
                 await check_address(http, nodes, url, request.timeout_s)
             if calls is not None and len(request.commands) == 1 and (report := await calls[url].submit(request, nodes)):
-                reports = [report]
-            else:
-                async with watching(http, nodes, url, interrupts=request.may_be_dropped):
-                    reports = await self._over_http(request, planner.settings.busy_s)
+                return [report]
+            async with watching(http, nodes, url, interrupts=request.may_be_dropped):
+                return await self._over_http(request, settings.busy_s)
         except Exception as error:  # noqa: BLE001 (the planner decides)
-            planner.heard(request, error)
-            if isinstance(error, ProblemError) and error.status == 429 and (slots := self._pending.slots.get()).running:
-                slots.window.narrow(slots.running)
-            if not is_post:
+            return error
+
+    async def _tell(self, planner: Planner, request: PlannedRequest, answer: list[Report] | Exception) -> None:
+        """Passes an answer to the planner, and to what the client's calls share."""
+        planner.heard(request, answer)
+        if isinstance(answer, ProblemError) and answer.status == 429 and (slots := self._pending.slots.get()).running:
+            slots.window.narrow(slots.running)
+        if isinstance(answer, Exception):
+            if request.follows is not None:
                 await asyncio.sleep(ROUND_PAUSE_S)
-        else:
-            planner.heard(request, reports)
-            if is_post and planner.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
-                self._pending.note(url, request.commands)
-        return True
+        elif request.follows is None and planner.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
+            self._pending.note(request.url, request.commands)
 
     async def _over_http(self, request: PlannedRequest, busy_s: float = 0.0) -> list[Report]:
         """Posts the commands of a request, or asks for their reports.

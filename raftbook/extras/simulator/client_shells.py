@@ -24,7 +24,7 @@ class BatchShell:
         self, link: ClientLink, numbering: Numbering | None, settings: CallSettings, on_idle: Callable[[], None]
     ) -> None:
         self._link = link
-        self._planner = Planner(link.context, numbering, settings)
+        self._planner = Planner(link.context, numbering, settings, link.context.clock())
         self._sender = self._planner.sender
         self._on_idle = on_idle
         self._is_posting = self._is_following = self._is_canceled = False

@@ -65,7 +65,7 @@ _USES: Final = {
 
 WAIT_S: Final = 6.0
 TIMEOUT_S: Final = 1.5
-MODES: Final = (*(Mode.CALL, Mode.PIPELINE, None) * 3, Mode.ONCE)
+MODES: Final = (*(Mode.CALL, Mode.PIPELINE, Mode.SESSION) * 3, Mode.ONCE)
 """The ways in which a client sends commands; None means a session. Repeated entries are drawn more often."""
 FAULT_SHARES: Final = (0.0, 0.02, 0.1)
 UNSTAMPED_SHARE: Final = 0.2
@@ -132,7 +132,7 @@ class SimulatedClient:
         self.link.context = self.link.context._replace(nodes=Nodes(self._urls))
         for loses_reports in (False, True):
             self.link.loses_next_reports = loses_reports
-            call = self._call(self._random.choice((Mode.CALL, Mode.PIPELINE, None)), [Tick(), Tick()])
+            call = self._call(self._random.choice((Mode.CALL, Mode.PIPELINE, Mode.SESSION)), [Tick(), Tick()])
             self._cluster.wait(lambda: self.is_idle)
             for one in call.commands:
                 require(one.report, f"{one.name} gets no report from a healthy cluster: {one.error!r}")
@@ -151,14 +151,14 @@ class SimulatedClient:
             commands = careful(iter(self._draw_command, None), self._node, self._random)
             self._call(self._random.choice(MODES), [self._next_command(commands) for _ in range(size)])
 
-    def _call(self, mode: Mode | None, commands: list[Command]) -> Call:
+    def _call(self, mode: Mode, commands: list[Command]) -> Call:
         link, draw = self.link, self._random
         link.context.nodes.learn(self._urls)
         traced = [Traced(f"{self.name}/{next(self._numbers)}", one, self._valid_for_s) for one in commands]
         call = self._open = Call(mode, traced)
         self._calls.append(call)
-        self._cluster.note(f"{mode or 'a session'} begins with {traced[0].name}")
-        at_once = draw.randint(1, len(traced)) if mode in (Mode.PIPELINE, None) else len(traced)
+        self._cluster.note(f"{mode} begins with {traced[0].name}")
+        at_once = draw.randint(1, len(traced)) if mode in (Mode.PIPELINE, Mode.SESSION) else len(traced)
         rest = traced[at_once:]
 
         def on_idle() -> None:
@@ -178,8 +178,8 @@ class SimulatedClient:
             link.after(draw.choice(MOMENTS_S), shell.cancel)
         return call
 
-    def _shell(self, mode: Mode | None, size: int, on_idle: Callable[[], None]) -> BatchShell | SessionShell:
-        if mode is None:
+    def _shell(self, mode: Mode, size: int, on_idle: Callable[[], None]) -> BatchShell | SessionShell:
+        if mode is Mode.SESSION:
             return SessionShell(self.link, self._numbering, WAIT_S, on_idle)
         batch = 1 + size // 3 if mode is Mode.PIPELINE else size
         numbering, wait_s = (None, self._random.choice((0.0, 1.0))) if mode is Mode.ONCE else (self._numbering, WAIT_S)

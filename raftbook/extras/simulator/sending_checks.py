@@ -29,9 +29,9 @@ class Traced(Outgoing):
 
 
 class Call(NamedTuple):
-    """The commands of one client call or session, in the caller's order. `mode` is None for a session."""
+    """The commands of one client call or session, in the caller's order."""
 
-    mode: Mode | None
+    mode: Mode
     commands: Sequence[Traced]
 
 
@@ -88,11 +88,12 @@ def _has_restarted(earlier: Traced, later: _Run) -> bool:
 
 def _check_order(checks: Invariants, call: Call, firsts: Mapping[Traced, _Run]) -> None:
     """Checks that commands ran in the order sent, and that no batch has a gap, where the client library promises it."""
+    is_batch = call.mode is not Mode.SESSION
     for earlier, later in combinations(firsts, 2):
-        keeps_order = call.mode and not earlier.was_left_out and not _has_restarted(earlier, firsts[later])
+        keeps_order = is_batch and not earlier.was_left_out and not _has_restarted(earlier, firsts[later])
         is_promised = firsts[earlier].stamp or firsts[later].stamp or keeps_order
         if is_promised and earlier.report is not None:
             require(firsts[earlier].place < firsts[later].place, f"{later.name} has overtaken {earlier.name}")
-    for earlier, later in pairwise(call.commands if call.mode else ()):
+    for earlier, later in pairwise(call.commands if is_batch else ()):
         if later in firsts and firsts[later].stamp and earlier not in firsts:
             require(_is_refused(checks, earlier), f"{later.name} ran without {earlier.name}")

@@ -208,9 +208,9 @@ async def unchanged(documents):
 
 async def piped(venue, commands, *, window=10, batch=1):
     noted = []
-    planner = venue.submitting.open_planner(CallSettings(Mode.PIPELINE, batch, 6, 6, 5))
-    pipeline = Pipeline(venue.submitting, planner, window, noted.append, OwnAccount(), unchanged)
-    lists = [one async for one in pipeline.run(commands)]
+    with venue.submitting.planning(CallSettings(Mode.PIPELINE, batch, 6, 6, 5)) as planner:
+        pipeline = Pipeline(venue.submitting, planner, window, noted.append, OwnAccount(), unchanged)
+        lists = [one async for one in pipeline.run(commands)]
     assert [answer for one in lists for answer in one] == [*enumerate(noted)]
     assert max(map(len, lists)) <= batch
     return noted

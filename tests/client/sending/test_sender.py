@@ -268,7 +268,7 @@ def test_a_stamp_stays_valid_beyond_the_deadline_of_its_command(world, wait_s, n
 
 
 def test_stamps_issued_close_together_share_an_expiry_time(world):
-    untils = [world.numbering.next_stamp(needed, 0).until for needed in (0, MARGIN_NS, MARGIN_NS + 1)]
+    untils = [world.numbering.next_stamp(NEW, needed, 0).until for needed in (0, MARGIN_NS, MARGIN_NS + 1)]
     assert untils == [2 * MARGIN_NS, 2 * MARGIN_NS, 3 * MARGIN_NS + 1]
 
 

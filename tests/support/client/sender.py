@@ -41,7 +41,7 @@ class World:
         return sender
 
     def call(self, *documents, mode=Mode.CALL, batch=100):
-        self.planner = Planner(self.context, self.numbering, CallSettings(mode, batch, 6, 10, 10))
+        self.planner = Planner(self.context, self.numbering, CallSettings(mode, batch, 6, 10, 10), self.now)
         self.sender = self.planner.sender
         self.planner.extend(commands := [*map(Outgoing, documents)])
         return commands
