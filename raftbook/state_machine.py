@@ -176,8 +176,13 @@ class StateMachine:
         """
         fields = decode_snapshot(raw)
         version = fields[0] if type(fields) is list and fields else None
+        if type(version) is int and version > _VERSION_WITH_BLOCKS:
+            raise SnapshotError(
+                f"the snapshot's content has version {version}, but this release reads only the versions up to "
+                f"{_VERSION_WITH_BLOCKS}; install the release that wrote it"
+            )
         if type(fields) is not list or type(version) is not int or len(fields) != _FIELD_COUNTS.get(version):
-            raise SnapshotError("the content of the snapshot has a version that this release cannot read")
+            raise SnapshotError("the snapshot's content is damaged: its fields fit no known version")
         padded: list[object] = [*fields, None, None, None]
         _, index, chain_digest, trades, exchange, voters, cluster_id, blocks, *_ = padded
         if type(index) is not int or not 0 <= index <= MAX_INTEGER:

@@ -300,7 +300,7 @@ def test_the_check_detects_forbidden_imports(name, source, wrong):
 
 def test_the_files_of_the_heart_exist():
     section = (ROOT / "raftbook/ARCHITECTURE.md").read_text().split("\n## The heart\n")[1].split("\n## ")[0]
-    assert [(ROOT / "raftbook" / name).is_file() for name in re.findall(r"`([\w/]+\.py)`", section)] == [True] * 7
+    assert [(ROOT / "raftbook" / name).is_file() for name in re.findall(r"`([\w/]+\.py)`", section)] == [True] * 11
 
 
 def is_lazy(node: ast.AST) -> bool:

@@ -353,3 +353,9 @@ def test_a_snapshot_that_contradicts_itself_is_refused(position, value):
     fields[position] = value
     with pytest.raises(SnapshotError):
         StateMachine.from_snapshot(encode_snapshot(fields))
+
+
+def test_a_snapshot_of_a_later_release_is_refused_with_its_version():
+    fields = decode_snapshot(trading_machine(3).to_snapshot())
+    with pytest.raises(SnapshotError, match=r"has version 99, .* install the release that wrote it"):
+        StateMachine.from_snapshot(encode_snapshot([99, *fields[1:]]))

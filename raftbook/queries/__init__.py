@@ -17,7 +17,11 @@ sessions         FIX sessions, as an operator sees them
 kept_session     one FIX session, as its connection reads it
 fixed_settings   the settings of instruments and assets that cannot change
 worth            the value of an account in one asset
-attention        problems of markets, the cluster and nodes that need an operator; caps warns before a cap is reached
+ranking          ranks accounts by profit
+references       the references of payments
+broken_trades    the other trades that a bust must include
+rehearsal        a dry run of several commands, on a copy of the state
+attention        problems of markets, the cluster and nodes that need an operator; `caps` warns near a cap
 """
 
 from typing import Protocol

@@ -513,7 +513,7 @@ class MovementEvent(Struct, frozen=True, array_like=True, gc=False):
     A correction has an `explanation` and a `symbol`. The correction of a trade also has a `trade_id`, and the
     `order_id` of the account's own order. The fee account had no order, so it gets no `order_id`. A dividend has its
     `reference`, and the `dividend_asset` on which it was paid. A payment has an `explanation` and a `reference`. It
-    repeats its asset as `dividend_asset`, because release 0.5.0 needs that field.
+    repeats its asset as `dividend_asset`, which is part of the digest.
     """
 
     kind: EventKind

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import typer
 
 from cli.main import app
+from tools.references.repeated_rows import EarlierRows
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,9 +35,12 @@ def render() -> str:
     shared = [row for row, times in count.items() if times >= _SHARED_BY and row in usual]
     lines = ["## Shared options", "", "| | |", "|---|---|", *shared, ""]
     lines += [f"The *options of a connection* are {', '.join(_OF_CONNECTION)}.", ""]
+    earlier = EarlierRows()
     for panel in dict.fromkeys(panels.values()):
         lines += [f"## {panel}", ""]
-        lines += [_section(" ".join(path), command, shared) for path, command in commands if panels[path[1]] == panel]
+        lines += [
+            _section(" ".join(path), command, shared, earlier) for path, command in commands if panels[path[1]] == panel
+        ]
     return "\n".join(lines)
 
 
@@ -55,17 +59,20 @@ def _commands(command: Any, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, 
             yield (*path, name), child
 
 
-def _section(name: str, command: Any, shared: list[str]) -> str:
+def _section(name: str, command: Any, shared: list[str], earlier: EarlierRows) -> str:
     arguments = [parameter for parameter in command.params if parameter.param_type_name == "argument"]
     options = _options(command)
     usage = " ".join([name, *(_usage(argument) for argument in arguments), *(["[OPTIONS]"] if options else [])])
     rows = [f"| {_choices(_metavar(argument))} | {_explained(argument)} |" for argument in arguments]
-    rows += [_row(option) for option in options if _row(option) not in shared]
+    own = {f"`{option.opts[0]}`": _row(option) for option in options if _row(option) not in shared}
+    repeated, reference = earlier.take_out(f"[{name}](#{name.replace(' ', '-')})", own)
+    rows += [row for option, row in own.items() if option not in repeated]
     lines = [f"### {name}", "", _prose(inspect.cleandoc(command.help or "")), ""]
     if arguments:
         lines += ["```text", usage, "```", ""]
     if rows:
         lines += ["| | |", "|---|---|", *rows, ""]
+    lines += reference
     others = ", ".join(f"`{option.opts[0]}`" for option in options if _row(option) in shared)
     if others:
         others = others.replace(", ".join(_OF_CONNECTION), "those of a connection")

@@ -25,6 +25,7 @@ from raftbook.formats.json.forms import HAVE_DEFAULTS
 from raftbook.vocabulary.commands import FIELDS_SET_BY_NODES, Deposit, SetSchedule
 from raftbook.vocabulary.fields import Amount, Word, expected, fields_of
 from raftbook.vocabulary.types import MAX_INTEGER
+from tools.references.repeated_rows import EarlierRows
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -32,8 +33,9 @@ if TYPE_CHECKING:
 
 def render() -> str:
     """Each table of the file as a section."""
+    earlier = EarlierRows()
     return "\n".join(
-        _section(header, kind) if issubclass(kind, Struct) else _section_of_commands(header, kind)
+        _section(header, kind) if issubclass(kind, Struct) else _section_of_commands(header, kind, earlier)
         for header, kind in tables()
     )
 
@@ -63,10 +65,11 @@ def _key(command: type, field: str) -> str:
     return "symbols" if (command, field) == (SetSchedule, "symbol") else field
 
 
-def _section_of_commands(header: str, command: type) -> str:
+def _section_of_commands(header: str, command: type, earlier: EarlierRows) -> str:
     """Of tables that become commands of the log."""
     text = _Source(Config).docstrings[header.strip("[]")]
     lines = [f"## {header}", "", text, "", "| key | default | |", "|---|---|---|"]
+    rows = {}
     for field in fields_of(command):
         if field.name not in _NOT_IN_FILES:
             default = "" if field.is_optional or (command, field.name) in HAVE_DEFAULTS else "required"
@@ -76,8 +79,9 @@ def _section_of_commands(header: str, command: type) -> str:
             words = f"one of {expected(field.kind)}" if isinstance(field.kind, Word) else expected(field.kind)
             key = _key(command, field.name)
             words = "a list of symbols of `[[instruments]]` or of answers" if key == "symbols" else words
-            lines.append(f"| `{key}` | {default} | {described}{words[0].upper()}{words[1:]}. |")
-    return "\n".join([*lines, ""])
+            rows[f"`{key}`"] = f"| `{key}` | {default} | {described}{words[0].upper()}{words[1:]}. |"
+    repeated, reference = earlier.take_out(f"[`{header}`](#{header.strip('[]')})", rows)
+    return "\n".join([*lines, *(row for key, row in rows.items() if key not in repeated), "", *reference])
 
 
 def _section(header: str, struct: type[Struct]) -> str:

@@ -112,7 +112,7 @@ class Database:
         """Upgrades the tables, and adds what was `missed` before `position`, unless another copier has just done so."""
         version = position.version
         with self._driver.transaction():
-            # Update the version first, to lock out older copiers: their current write finishes, and the next fails.
+            # Update the version first, to lock out other copiers: their current write finishes, and the next fails.
             if self._driver.update(f"UPDATE {POSITION} SET version = {VERSION} WHERE version = ?", [version]):
                 self._driver.begin_change()
                 self._add_to_version(version)

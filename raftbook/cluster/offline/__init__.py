@@ -1,11 +1,12 @@
 """Reads a node's data folder directly from disk: the entries of its log, and the state at any index.
 
-    log_entry     decodes log entries, and replays them to get the state at an index
-    node_folder   finds a node's folder, and opens its files as they are at one moment
-    stored_node   a folder at one moment: identity, vote, segments, snapshots, entries, damage
-    audit         checks how the entries of a replay changed the balances of accounts
-    views         entries, states and folders as JSON
-    backup        a checked copy of a folder, with its history
+    log_entry      decodes log entries, and replays them to get the state at an index
+    node_folder    finds a node's folder, and opens its files as they are at one moment
+    stored_node    a folder at one moment: identity, vote, segments, snapshots, entries, damage
+    audit          checks how the entries of a replay changed the balances of accounts
+    views          entries, states and folders as JSON
+    history_pages  a child process that rebuilds a part of the history from the log
+    backup         a checked copy of a folder, with its history; backup_references checks the references of payments
 
 It reads a copy of a folder, or the folder of a running node. It changes none of the node's data, and does not see what
 the node writes meanwhile (node_folder.py).

@@ -9,7 +9,7 @@ It only translates: it uses the commands, events, history database and limits of
     streams             the WebSockets /ws and /stream; market_streams and timed_streams have their events
     websocket           what all WebSockets share
     converted_channel   converts events to other time units or decimals
-    handlers/requests   every request, declared once; the other files there have the handlers
+    handlers/           the handlers; requests.py declares every request once
     rules/              the filters of `[binance] exchange_info`, which a sandbox enforces
     common/calls        types that declare a request, and the `Call` that a handler gets
     common/keys         authenticates signed requests

@@ -23,6 +23,7 @@ result is a snapshot and a history database per node. A reset opens a fresh copy
     director.py       drives the market, and carries out requests to /sandbox
     guests.py         runs the simulated traders as clients of any cluster
     handle.py         `Sandbox`: starts and steers one from Python
+    __main__.py       the process that `Sandbox` starts
     pytest_plugin.py  the fixture
     enclosure/        `raftbook sandbox run`: a command in a network that has only the sandbox
     memory/           `raftbook.in_memory`: client, API and engine in the caller's thread, without network and log

@@ -1,7 +1,7 @@
 # Compiled with mypyc.
 """Binary order entry: commands in the bytes of the log, and answers with the bytes of the engine's events.
 
-    request   CBOR          [[id, wait_ms, h'command'], [id, wait_ms, h'command', h'stamp'], …]
+    requests  CBOR          [[id, wait_ms, h'command'], [id, wait_ms, h'command', h'stamp'], …]
     answers   MessagePack   [[kind, …], …]
 
 docs/reference/binary.md describes the format. A client asks for it in the handshake of /v1/stream.

@@ -59,7 +59,7 @@ def earlier_waivers(spans: Iterable[Span]) -> tuple[Waiver, ...]:
 
 
 class _Stored(Struct, array_like=True):
-    """Release 0.15.0 reads and writes only the fields before `note`. A hole's time is 0 if it is unknown."""
+    """The stored form. A file of release 0.15.0 has no `note`. A hole's time is 0 if it is unknown."""
 
     salt: bytes
     through: int = 0
@@ -69,7 +69,7 @@ class _Stored(Struct, array_like=True):
 
 
 def encode_note(note: Note) -> bytes:
-    # Release 0.15.0 knows one salt, so it must take the parts with another for holes.
+    # The fields before `note` have only one salt, so they list the parts with another as holes.
     holes = sorted([*note.coverage.holes, *(part for other in note.other_salts for part in other.parts)])
     earlier = tuple(Hole(span, time % MAX_INTEGER) for span, time in holes)
     return msgspec.msgpack.encode(_Stored(note.salt, note.coverage.through, earlier, note.witness, note))

@@ -9,6 +9,9 @@ so that other searches can run.
     acts.py       what a key did, and which keys sent an order or a payment
     pages.py      pages of items and of ledger lines
     candles.py    aggregates, candles and the figures of tickers
+    balances.py   the balances just before a time
+    totals.py     the total fees and net transfers
+    room.py       how full the history is, and how fast it grows
     copies.py     items and checksums for other nodes
     stretches.py  all rows of a range of the log, for copies in a database
     answering.py  dispatches each query to its search function

@@ -242,6 +242,7 @@ def _operation(route: EndpointRoute, schemas: _Schemas, *, requires_keys: bool) 
         said = {"schema": schema, "example": declared.example}
         content = dict.fromkeys((JSON, CBOR), said)
         operation["requestBody"] = {"required": True, "content": content}
+    operation["x-role"] = None if declared.role is None else declared.role.label
     protected = {} if declared.role is None else problem_codes.PROTECTED
     problems = merged(problem_codes.ALWAYS, *declared.problems, protected)
     operation["responses"] = {
