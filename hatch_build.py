@@ -31,7 +31,7 @@ MARK: Final = "# Compiled with mypyc.\n"
 
 HOT: Final = (
     *("account", "event_bytes", "event_writer", "exchange", "executor", "order", "order_commands"),
-    *("price_level", "recorder", "request", "state_reads", "terms"),
+    *("name_cache", "price_level", "recorder", "request", "state_reads", "terms"),
 )
 """The modules in which the state machine spends most of its time. Only they are compiled with -O2."""
 

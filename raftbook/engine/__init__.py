@@ -75,6 +75,7 @@ Each file imports only files that are listed below it, except for two types that
     state/event_writer.py             stamps and collects the events
     state/outcome.py                  the result of a plain call
     state/request.py                  a command about an order, read in place from the log
+    state/name_cache.py               a command's book and account, by the bytes of their names
     state/catalog.py                  every instrument: live, ended or archived
     state/timetable.py                the next step of each instrument, and the contracts that are to be paid
     state/senders.py                  the last number of each sender of stamped commands

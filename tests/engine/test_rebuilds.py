@@ -23,7 +23,7 @@ REBUILDS = {
     "state.event_writer": ("del book.trades[:-TRADES_KEPT]", {"TRADES_KEPT": 20}),
     "book.level_tree": ("del children[WIDTH // 2 :]", {"WIDTH": 4}),
     "book.registry": ("self._drop_emptied(self.accounts.pop(name))", {"IDLE_ACCOUNTS": 1}),
-    "state.request": ("self._names.clear()", {"_MOST_NAMES": 2}),
+    "state.name_cache": ("self._names.clear()", {"_MOST_NAMES": 2}),
     "book.standing_trades": ("self.restore(out.getvalue()[-_KEPT_BYTES:])", {"_KEPT_BYTES": 20 * 16}),
     "book.steady_dict": ("parts[place] | parts[place + 1]", {"PART": 4}),
     "book.trail": ("group.nearest = [(", {}),

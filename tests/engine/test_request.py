@@ -119,6 +119,31 @@ def test_the_fast_decoder_accepts_nothing_that_the_general_decoder_refuses(raw):
     assert_read_as(raw, decode_command(raw))
 
 
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        ORDER._replace(stop_price=Number(1, 0), display_quantity=Number(2, 0), expire_time=3, not_after=4),
+        ORDER._replace(quantity=NO_QUANTITY, spend=Number(1, 0), post_only=True, label="tail"),
+        ReplaceOrder("bob", 7, None, Number(1, 0), Number(2, 0))._replace(stop_price=Number(3, 0), replace_id="r"),
+    ],
+)
+def test_no_field_of_a_command_leaks_into_the_next_order(earlier):
+    """It covers every slot, so a new field needs a reset."""
+    only_with_their_field = {"stop_price_decimals", "display_quantity_decimals", "spend_decimals"}
+    ignored = {"_catalog", "_names", "registry", "level", "terms", "order_id", *only_with_their_field}
+    slots = [name for kind in EngineRequest.__mro__ for name in vars(kind) if hasattr(vars(kind)[name], "__set__")]
+
+    def fields_after(*sequence):
+        request = Exchange(feature_level=NEWEST_LEVEL).request
+        for raw in map(encode_command, sequence):
+            request.read(raw, 0, len(raw), None)
+        return {name: getattr(request, name) for name in slots if name not in ignored and not name.startswith("__")}
+
+    plain = limit("ann", "a", Side.BUY, 100, 1)
+    assert {"stop_price", "tail"} <= fields_after(plain).keys()
+    assert fields_after(earlier, plain) == fields_after(plain)
+
+
 def test_a_run_that_overlaps_an_earlier_one_executes_only_its_new_commands():
     exchange, raws = Exchange(), [encode_command(CancelOrder("ann", None, name)) for name in ("a", "bb", "ccc", "dddd")]
     exchange.execute(1, encode_entry(0, [RawRun("n1.1", 1, raws[:2])]))

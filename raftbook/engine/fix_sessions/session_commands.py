@@ -328,7 +328,7 @@ def _new_list(state: State, session: EngineSession, command: NewList) -> bytes:
         order_id = _other_order(state, session, new)
         if order_id != NONE:
             other = state.registry.orders.get(order_id)
-            detail = f"order {new.place + 1} ({new.client_order_id.decode()}): {NAME_IN_USE}"
+            detail = f"order {new.in_list.place + 1} ({new.client_order_id.decode()}): {NAME_IN_USE}"
             state.writer.refused(
                 LIST_REJECTED, state.request, Reason.DUPLICATE_CLIENT_ORDER_ID, detail, new.book, other
             )

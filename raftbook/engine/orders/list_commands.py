@@ -22,6 +22,7 @@ from raftbook.engine.orders.order_commands import (
     refuse,
     register,
 )
+from raftbook.engine.state.request import ListPlace
 from raftbook.engine.trading.exit_prices import Prices, reference_price, refusal_of_exit
 from raftbook.engine.trading.settlement import (
     at_market,
@@ -82,10 +83,9 @@ def new_list(state: State, command: NewList) -> bytes:
 
 def requests_of(state: State, command: NewList) -> list[EngineRequest]:
     requests = [state.request.of_order(order) for order in command.orders]
+    is_legacy = bool(command.legacy_rules) or state.feature_level < STOPS_LEVEL
     for place, request in enumerate(requests):
-        request.place = place
-        request.is_exit = place > 0 and command.list_type != ListType.OCO
-        request.is_legacy = bool(command.legacy_rules) or state.feature_level < STOPS_LEVEL
+        request.in_list = ListPlace(place, place > 0 and command.list_type != ListType.OCO, is_legacy)
         request.not_after = NONE if command.not_after is None else command.not_after
     return requests
 
@@ -100,7 +100,7 @@ def _array_of(orders: list[Order]) -> bytes:
 
 def _of_order(request: EngineRequest, refusal: Refusal) -> Refusal:
     """Returns the refusal with the name of the offending order added to its detail."""
-    name = f"order {request.place + 1} ({request.client_order_id.decode()})"
+    name = f"order {request.in_list.place + 1} ({request.client_order_id.decode()})"
     return Refusal(refusal.reason, name if refusal.detail is None else f"{name}: {refusal.detail}")
 
 
@@ -153,9 +153,10 @@ def judge_list(state: State, command: NewList, requests: list[EngineRequest]) ->
         return Refusal(Reason.INVALID_ORDER, fault)
     first, fees = requests[0], None if settlement is None else settlement.fees_of(command.account)
     for request in requests:
-        if request.is_exit:
-            request.implied_quantity = book.listing.quantity_of_exits(first.side, first.terms.quantity, fees)
-            request.reference_price = NONE if request.is_legacy else reference_price(first.terms, book)
+        if request.in_list.is_exit:
+            quantity = book.listing.quantity_of_exits(first.side, first.terms.quantity, fees)
+            price = NONE if request.in_list.is_legacy else reference_price(first.terms, book)
+            request.in_list = ListPlace(request.in_list.place, True, request.in_list.is_legacy, quantity, price)
         terms = judge_order(state, request)
         if not isinstance(terms, OrderTerms):
             return _of_order(request, terms)
@@ -163,13 +164,13 @@ def judge_list(state: State, command: NewList, requests: list[EngineRequest]) ->
         return Refusal(Reason.INVALID_ORDER, _UNEQUAL_PAIR)
     refusal = None
     for request in requests:
-        if request.is_exit and not request.is_legacy:
+        if request.in_list.is_exit and not request.in_list.is_legacy:
             refusal = refusal_of_exit(_prices(request), _prices(first), book)
             if refusal is not None:
                 return _of_order(request, refusal)
     if settlement is not None:
         legs = [_leg(request, settlement) for request in requests]
-        entry = legs.pop(0) if requests[1].is_exit else None
+        entry = legs.pop(0) if requests[1].in_list.is_exit else None
         refusal = _lack_of_funds(requests[0], entry, legs, book, settlement)
         if refusal is None and book.instrument.max_position is not None:
             refusal = beyond_position(book.listing, requests[0].known_account, None, settlement.exposure(entry, legs))
@@ -262,12 +263,12 @@ def _accept(state: State, command: NewList, requests: list[EngineRequest]) -> li
     for request in requests:
         request.tail = tail_with(request.tail, names)
         order = register(state, request, book, request.terms)
-        if request.is_exit:
+        if request.in_list.is_exit:
             order.status = INACTIVE
             book.inactive[order.order_id] = order
         writer.order_event(ORDER_ACCEPTED, book, order, None, NONE)
         orders.append(order)
-    order_list = OrderList(orders[0], is_legacy=requests[0].is_legacy)
+    order_list = OrderList(orders[0], is_legacy=requests[0].in_list.is_legacy)
     for order in orders:
         order_list.add(order)
     order_list.hold()

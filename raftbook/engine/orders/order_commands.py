@@ -154,7 +154,7 @@ def _judge_within_limits(state: State, request: EngineRequest, book: OrderBook) 
     if refusal is not None:
         return refusal
     terms = judge_new_order(request, book, state.registry, time)
-    if not isinstance(terms, OrderTerms) or request.place != NONE:
+    if not isinstance(terms, OrderTerms) or request.in_list.place != NONE:
         return terms
     refusal = limits.refusal_of_orders(name, account, 1)
     if refusal is not None and could_wait(request, row_of(request.order_type), book):
@@ -168,7 +168,7 @@ def _searches(request: EngineRequest, book: OrderBook) -> bool:
     """Whether the order looks through the book before it trades."""
     if request.time_in_force == FOK:
         return True
-    if request.order_type != MARKET or not book.listing.is_spot or request.is_exit:
+    if request.order_type != MARKET or not book.listing.is_spot or request.in_list.is_exit:
         return False
     return request.side == BUY or has(request, "proceeds")
 
@@ -192,7 +192,7 @@ def _refused_by_status(request: EngineRequest, book: OrderBook) -> Reason | None
     if book.phase != AUCTION:
         return reason_for(book.phase)
     row = row_of(request.order_type)
-    if row.is_stop or request.is_exit:
+    if row.is_stop or request.in_list.is_exit:
         return None  # An auction accepts stops and exits, since they might become active only after it ends.
     looks_at_book = request.side == BUY or has(request, "proceeds")
     has_unknown_cost = book.listing.is_spot and not row.has_price and looks_at_book

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from raftbook.engine.book.order import Order
 from raftbook.engine.book.terms import OrderRequest, OrderTerms, tail_of
+from raftbook.engine.state.name_cache import NameCache
 from raftbook.vocabulary.cbor import (
     ARRAY,
     FALSE,
@@ -56,7 +57,6 @@ from raftbook.vocabulary.types import (
     LAST_ORDER_TYPE,
     MAX_DECIMALS,
     MAX_INTEGER,
-    SYMBOL_PATTERN,
     Number,
     OrderType,
     Side,
@@ -87,8 +87,6 @@ _REPLACE_WITH_ID: Final = ARRAY + 2 + 10
 _REPLACE_ID_LEVEL: Final[i64] = FIELD_COUNTS[ReplaceOrder][10]
 _SPEND_LEVEL: Final[i64] = FIELD_COUNTS[NewOrder][FROZEN_FIELDS]
 
-_MOST_NAMES: Final = 10_000
-"""The size limit of the cache of (symbol, account) lookups."""
 _NUMBER: Final = ARRAY + 2
 _NO_QUANTITY: Final = b"\x82\x00\x00"
 _INTEGER_64: Final = 0x1B
@@ -96,16 +94,25 @@ _NO_WORD: Final = "a number that stands for no word"
 
 
 @final
-class _Names:
-    """A command's symbol and account, with their objects, or None if those do not exist. `symbol` may be empty."""
+class ListPlace:
+    """An order's part in its list. Immutable."""
 
-    __slots__ = ("account", "book", "known_account", "symbol")
+    __slots__ = ("implied_quantity", "is_exit", "is_legacy", "place", "reference_price")
 
-    def __init__(self) -> None:
-        self.symbol = ""
-        self.book: OrderBook | None = None
-        self.account = ""
-        self.known_account: Account | None = None
+    def __init__(
+        self, place: i64, is_exit: bool, is_legacy: bool, implied_quantity: i64 = NONE, reference_price: i64 = NONE
+    ) -> None:
+        self.place: Final = place
+        """The order's position, from 0. NONE if it is in no list."""
+        self.is_exit: Final = is_exit
+        self.is_legacy: Final = is_legacy
+        self.implied_quantity: Final = implied_quantity
+        """The quantity that an exit gets if it names none."""
+        self.reference_price: Final = reference_price
+        """The least price from which an exit that buys counts its highest price, if it has no stop price."""
+
+
+_NO_LIST: Final = ListPlace(NONE, False, False)
 
 
 @final
@@ -129,9 +136,7 @@ class EngineRequest(OrderRequest):
         "end",
         "expire_time",
         "has_later_terms",
-        "implied_quantity",
-        "is_exit",
-        "is_legacy",
+        "in_list",
         "known_account",
         "known_order",
         "least_price",
@@ -140,14 +145,12 @@ class EngineRequest(OrderRequest):
         "number_decimals",
         "order_id",
         "original",
-        "place",
         "plain",
         "price",
         "price_decimals",
         "quantity",
         "quantity_decimals",
         "raw",
-        "reference_price",
         "registry",
         "replace_id",
         "spend",
@@ -157,11 +160,11 @@ class EngineRequest(OrderRequest):
         "terms",
     )
 
-    def __init__(self, catalog: Catalog, registry: OrderRegistry, level: FeatureLevel) -> None:  # noqa: PLR0915
+    def __init__(self, catalog: Catalog, registry: OrderRegistry, level: FeatureLevel) -> None:
         super().__init__()
         self._catalog = catalog
         self.registry = registry
-        self._names: dict[bytes, _Names] = {}
+        self._names = NameCache(catalog, registry)
         self.level = level
         self.least_price: i64 = 1
         """The lowest price mantissa that the log allows at the current feature level. BELOW_ZERO allows any."""
@@ -203,15 +206,8 @@ class EngineRequest(OrderRequest):
         """The decimals of the number that was read last."""
         self.terms = OrderTerms(NONE, NONE, NONE, NONE, NONE)
         """The order's prices and quantities in the instrument's units. validation.py sets them."""
-        # These fields are for an order in a list. Each such order has a request of its own.
-        self.place: i64 = NONE
-        """The order's position in its list, from 0. NONE if it is in no list."""
-        self.is_exit = False
-        self.implied_quantity: i64 = NONE
-        """The quantity that an exit gets if it names none."""
-        self.reference_price: i64 = NONE
-        """The least price from which an exit that buys counts its highest price, if it has no stop price."""
-        self.is_legacy = False
+        self.in_list = _NO_LIST
+        """Each order of a list has a request of its own (`of_order`), so the reused request never has another value."""
 
     def of_order(self, order: NewOrder) -> EngineRequest:
         """Create a separate EngineRequest for `order`, whose fields must have the right types."""
@@ -416,34 +412,12 @@ class EngineRequest(OrderRequest):
         end: i64 = account_at + SHORT_TEXT_SIZES[raw[account_at]]
         if end == account_at:
             end += size_of_string(raw, account_at, TEXT)
-        names = self._names.get(raw[at:end])
-        if names is None:
-            names = self._new_names(raw[at:end])
+        names = self._names.find(raw[at:end], self.original is None)
         self.book = names.book
         self.symbol = names.symbol
         self.known_account = names.known_account
         self.account = names.account
         return end
-
-    def _new_names(self, raw: bytes) -> _Names:
-        reader = CborReader(raw, 0)
-        names = _Names()
-        account = reader.text_bytes()
-        if reader.at < len(raw):
-            names.symbol, account = account.decode(), reader.text_bytes()
-            names.book = self._catalog.find(names.symbol)
-            if names.book is None and self.original is None and SYMBOL_PATTERN.fullmatch(names.symbol) is None:
-                raise ValueError("not a valid symbol")
-        names.account = account.decode()
-        names.known_account = self.registry.accounts.get(names.account)
-        if names.known_account is None:
-            if self.original is None and not IDENTIFIERS.allows(account):
-                raise ValueError("not a valid account")
-        elif names.symbol in self._catalog.live or not names.symbol:
-            if len(self._names) >= _MOST_NAMES:
-                self._names.clear()
-            self._names[raw] = names
-        return names
 
     def _read_client_order_id(self, raw: bytes, at: i64) -> i64:
         """Read the client order id, and look its order up as `known_order`."""

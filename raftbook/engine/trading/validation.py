@@ -111,7 +111,7 @@ def judge_new_order(
             return refusal
     if request.order_type == STOP and request.side == BUY and book.listing.is_spot:
         terms.keep_as_entered()
-        refusal = set_price_of_stop(terms, request.tail, book, request.reference_price)
+        refusal = set_price_of_stop(terms, request.tail, book, request.in_list.reference_price)
         if refusal is not None:
             return refusal
     price, quantity = terms.price, terms.quantity
@@ -119,7 +119,7 @@ def judge_new_order(
         refusal = _refusal_of_peak(terms.display_quantity, quantity, named=True)
         if refusal is not None:
             return refusal
-    meets_book_at_price = row.has_price and not (row.is_stop or request.is_exit)
+    meets_book_at_price = row.has_price and not (row.is_stop or request.in_list.is_exit)
     may_wait = could_wait(request, row, book)
     if price != NONE:
         # Two overflow checks happen later. An order without a price has its notional checked as it trades. A stop has
@@ -133,8 +133,8 @@ def judge_new_order(
     if book.listing.is_limited:
         refusal = beyond_limits(book, price, quantity, book.phase == TRADING and meets_book_at_price, True)
         most = book.instrument.max_open_orders
-        if refusal is None and most is not None and (may_wait or request.place != NONE):
-            is_full = registry.in_book(request.account, book.symbol).count + max(0, request.place) >= most
+        if refusal is None and most is not None and (may_wait or request.in_list.place != NONE):
+            is_full = registry.in_book(request.account, book.symbol).count + max(0, request.in_list.place) >= most
             refusal = _TOO_MANY_OPEN if is_full else None
         if refusal is not None:
             return refusal
@@ -146,10 +146,12 @@ def judge_new_order(
         return _WOULD_TRADE
     if row.is_stop and is_reached(trigger_of(request.order_type, request.side, request.tail), terms.stop_price, book):
         has_new_rules = request.level.number >= STOPS_LEVEL
-        if _refuses_if_reached(request.tail, has_new_rules and not (request.is_exit or request.is_legacy)):
+        if _refuses_if_reached(
+            request.tail, has_new_rules and not (request.in_list.is_exit or request.in_list.is_legacy)
+        ):
             return _WOULD_TRIGGER if has_new_rules else _WOULD_TRIGGER_AT_LEVEL_8
     settlement = book.listing.settlement
-    if settlement is not None and request.place == NONE:
+    if settlement is not None and request.in_list.place == NONE:
         refusal = _lack_of_funds(request, book, terms, settlement)
         if refusal is None and book.listing.is_limited and book.instrument.max_position is not None:
             exposure = settlement.exposure_of(OrderLeg(request.side, price, quantity, settlement.fees))
@@ -210,7 +212,7 @@ def _takes_bounds(request: EngineRequest, book: OrderBook, replaced: Order | Non
     if book.phase != AUCTION or request.level.number < CLEARING_LEVEL:
         return False
     if replaced is None:
-        return request.order_type == LIMIT and not request.is_exit
+        return request.order_type == LIMIT and not request.in_list.is_exit
     return replaced.status == OPEN
 
 
@@ -238,9 +240,9 @@ def _set_quantity(request: EngineRequest, book: OrderBook, terms: OrderTerms) ->
     An exit gets the quantity that its entry implies. An order with `spend` or `proceeds` gets the most that it can
     trade for that amount.
     """
-    if request.is_exit:
+    if request.in_list.is_exit:
         terms.keep_as_entered()
-        terms.quantity = request.implied_quantity
+        terms.quantity = request.in_list.implied_quantity
         return NO_LOT_FOR_EXIT if terms.quantity == 0 else None
     settlement = book.listing.settlement
     assert settlement is not None, "an instrument without assets has no orders for an amount"
@@ -650,7 +652,9 @@ def _shape_of_new_order(request: EngineRequest, row: OrderTypeRow, book: OrderBo
             return _invalid("spend needs a market order that buys, in an instrument with assets")
         if request.spend <= 0:
             return _invalid("spend must be above zero")
-    elif request.quantity <= 0 and not (request.quantity == NONE and (request.is_exit or has(request, "proceeds"))):
+    elif request.quantity <= 0 and not (
+        request.quantity == NONE and (request.in_list.is_exit or has(request, "proceeds"))
+    ):
         return _invalid("quantity must be above zero")
     if row.has_price:
         if request.price == NONE:
@@ -693,7 +697,7 @@ def _shape_of_stop(request: EngineRequest, row: OrderTypeRow, book: OrderBook) -
     if not row.has_price and request.side == BUY and book.listing.is_spot:
         if request.level.number < BUYING_STOPS_LEVEL:
             return _invalid("a stop that buys needs a price, so that its money can be held; enter a stop_limit order")
-        if request.stop_price == NONE and book.last_trade == NONE and request.reference_price == NONE:
+        if request.stop_price == NONE and book.last_trade == NONE and request.in_list.reference_price == NONE:
             return _invalid("before the first trade, nobody knows what this stop would cost; give it a stop_price")
     if request.time_in_force == FOK:
         return _invalid("a stop cannot be fok; enter it as ioc, which trades what it can when it is elected")
