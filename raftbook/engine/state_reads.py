@@ -25,7 +25,7 @@ from raftbook.vocabulary.codes import UNTRIGGERED
 from raftbook.vocabulary.command_bytes import fault_of_form, field_count
 from raftbook.vocabulary.commands import Malformed, NewList, NewOrder
 from raftbook.vocabulary.conversion import converted
-from raftbook.vocabulary.event_bytes import decode_order
+from raftbook.vocabulary.event_bytes import decode_order, field_at, integer_at
 from raftbook.vocabulary.events import Indication, OrderState
 from raftbook.vocabulary.records import (
     AccountLimits,
@@ -52,7 +52,7 @@ _OF_SHORT_SEARCH: Final = (Reason.TOO_MANY_MATCHES, Reason.QUANTITY_TOO_SMALL)
 
 
 def _order_id(order: Order | bytes) -> int:
-    return order.order_id if isinstance(order, Order) else decode_order(order).order_id
+    return order.order_id if isinstance(order, Order) else integer_at(order, field_at(order, 0))
 
 
 def _state_of(order: Order | bytes | None) -> OrderState | None:
@@ -210,26 +210,26 @@ class StateReads(State):
         side: Side | None,
         statuses: Collection[OrderStatus],
         from_order_id: int = 0,
+        newest_first: bool = False,
     ) -> Iterator[OrderState]:
         """As `orders`, but lazy, for callers that need only the first few. Do not apply an entry while iterating.
 
+        With `newest_first`, the ids fall, and `from_order_id` is the highest unless it is 0.
         O(live orders of the account). If `statuses` includes closed ones, O(n log n) in all orders of the account.
         Without an account, O(all known orders).
         """
         registry = self.registry
         wants_closed = any(status not in LIVE_STATUSES for status in statuses)
-        orders: Iterable[Order | bytes] = registry.orders.values()
+        orders: Iterable[Order | bytes] = registry.orders.latest_values() if newest_first else registry.orders.values()
         if account is not None:
-            orders = registry.open_orders(account)
-            if wants_closed:
-                closed = registry.closed.of(account).values()
-                orders = sorted(chain(orders, closed), key=_order_id)
+            closed = registry.closed.of(account).values() if wants_closed else ()
+            orders = sorted(chain(registry.open_orders(account), closed), key=_order_id, reverse=newest_first)
+        lowest, highest = (0, from_order_id or MAX_INTEGER) if newest_first else (from_order_id, MAX_INTEGER)
         for order in orders:
-            if isinstance(order, Order) or wants_closed:
+            if (isinstance(order, Order) or wants_closed) and lowest <= _order_id(order) <= highest:
                 known = order if isinstance(order, Order) else decode_order(order)
                 if (
-                    known.order_id >= from_order_id
-                    and known.status in statuses
+                    known.status in statuses
                     and (symbol is None or known.symbol == symbol)
                     and (side is None or known.side == side)
                 ):

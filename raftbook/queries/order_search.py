@@ -1,9 +1,7 @@
 """Finds orders among very many, all at one log index. These reads can be large (see slices.py)."""
 
-from collections import deque
 from collections.abc import Collection, Iterator
 from heapq import merge
-from itertools import takewhile
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -23,6 +21,8 @@ class Conditions(NamedTuple):
     side: Side | None = None
     statuses: Collection[OrderStatus] = LIVE_STATUSES
     from_order_id: int = 0
+    newest_first: bool = False
+    """The ids then fall, from `from_order_id` on unless that is 0."""
 
 
 def is_first_page(conditions: Conditions) -> bool:
@@ -47,16 +47,8 @@ def found_orders(state: State, conditions: Conditions) -> Iterator[OrderState]:
     """Yields the orders that meet the conditions, by order id. It reads nothing until iteration starts."""
     exchange, accounts = state.exchange, conditions.accounts
     names: Collection[str | None] = (None,) if accounts is None else accounts
-    yield from merge(*(exchange.iterate_orders(name, *conditions[1:]) for name in names), key=attrgetter("order_id"))
-
-
-def newest_orders(state: State, conditions: Conditions, most: int) -> Iterator[OrderState]:
-    """Yields the last `most` of `found_orders`, newest first. `from_order_id` is the highest id here, unless it is 0.
-
-    It visits all older orders too.
-    """
-    orders, highest = found_orders(state, conditions._replace(from_order_id=0)), conditions.from_order_id
-    yield from reversed(deque(takewhile(lambda order: not 0 < highest < order.order_id, orders), most))
+    of_each = [exchange.iterate_orders(name, *conditions[1:]) for name in names]
+    yield from merge(*of_each, key=attrgetter("order_id"), reverse=conditions.newest_first)
 
 
 def latest_list_id(state: State, account: str, client_list_id: str | None, symbol: str | None) -> int:

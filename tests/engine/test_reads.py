@@ -18,16 +18,20 @@ def test_every_combination_of_order_filters_matches_a_naive_scan(account, symbol
     everything = exchange.orders(open_only=False)
     assert len({order.status for order in everything}) > 2
     for statuses in STATUSES:
+        expected = [
+            order
+            for order in everything
+            if order.status in statuses
+            and account in (None, order.account)
+            and symbol in (None, order.symbol)
+            and side in (None, order.side)
+        ]
         for first in (0, 4):
-            assert list(exchange.iterate_orders(account, symbol, side, statuses, first)) == [
-                order
-                for order in everything
-                if order.status in statuses
-                and order.order_id >= first
-                and account in (None, order.account)
-                and symbol in (None, order.symbol)
-                and side in (None, order.side)
-            ]
+            rising, falling = (
+                exchange.iterate_orders(account, symbol, side, statuses, first, one) for one in (False, True)
+            )
+            assert [*rising] == [order for order in expected if order.order_id >= first]
+            assert [*falling] == [order for order in reversed(expected) if not 0 < first < order.order_id]
 
 
 @pytest.mark.parametrize("levels", [None, 0, 1, 2, 3, 4])

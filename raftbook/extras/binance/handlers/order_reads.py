@@ -2,7 +2,6 @@
 
 import asyncio
 import sys
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from itertools import islice
 
@@ -112,12 +111,8 @@ async def all_orders(call: Call) -> Items:
     symbol, times = instrument.symbol, range(*call.times())
     known: list[KnownOrder] = []
     if from_time is None and to_time is None:
-
-        def page(orders: Iterator[OrderState]) -> Iterable[OrderState]:
-            return deque(orders, limit) if from_id is None else islice(orders, limit)
-
-        found = await account_orders(call, symbol, tuple(OrderStatus), page, from_id or 0)
-        known = await known_orders(call.reads, [*map(decode_order, found)])
+        found = await account_orders(call, symbol, tuple(OrderStatus), lambda orders: islice(orders, limit), from_id)
+        known = await known_orders(call.reads, sorted(map(decode_order, found), key=lambda one: one.order_id))
     elif from_id is not None:
         async for part in call.exchange_service.slices.parts(
             await account_orders(call, symbol, tuple(OrderStatus), iter, from_id)
@@ -156,10 +151,15 @@ async def account_orders(
     symbol: str | None,
     statuses: Collection[OrderStatus],
     choose: Callable[[Iterator[OrderState]], Iterable[OrderState]],
-    from_order_id: int = 0,
+    from_order_id: int | None = 0,
 ) -> Sequence[bytes]:
-    """Passes the account's orders to `choose`, by rising id. Returns those it yields, encoded to save memory."""
-    conditions = Conditions((call.known_signer.account,), symbol, None, statuses, from_order_id)
+    """Passes the account's orders to `choose`, by rising id. Returns those it yields, encoded to save memory.
+
+    If `from_order_id` is None, the newest come first.
+    """
+    conditions = Conditions(
+        (call.known_signer.account,), symbol, None, statuses, from_order_id or 0, from_order_id is None
+    )
 
     def chosen() -> Iterator[bytes]:
         yield from map(encode_plain, choose(found_orders(call.reads.state, conditions)))

@@ -15,7 +15,7 @@ from raftbook.formats.json.answers import EndedOrder
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import order_text
 from raftbook.queries import State
-from raftbook.queries.order_search import Conditions, found_orders, is_first_page, newest_orders, search_size
+from raftbook.queries.order_search import Conditions, found_orders, is_first_page, search_size
 from raftbook.queries.orders import (
     earlier_fees_of,
     has_legacy_rules,
@@ -60,7 +60,7 @@ from raftbook.vocabulary.event_bytes import decode_order, encode_plain
 from raftbook.vocabulary.events import OrderState
 from raftbook.vocabulary.execution import Report
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import FEE_DECIMALS, LIVE_STATUSES, MAX_INTEGER, OrderStatus
+from raftbook.vocabulary.types import FEE_DECIMALS, LIVE_STATUSES, OrderStatus
 
 MAX_ORDERS_PER_ANSWER: Final = 10_000
 NEXT_HEADER: Final = "Raftbook-Next-Order-Id"
@@ -163,20 +163,19 @@ class OrderReadHandlers(Handlers):
         accounts = caller_of(request.scope).accounts_for(query["account"])
         symbol, limit = query["symbol"], query["limit"]
         await settle_read(self._service, query)
-        conditions = Conditions(
-            accounts, symbol, SIDES.get(query["side"]), _STATUSES[query["status"]], query["from_order_id"]
-        )
         log_index, is_falling = 0, "sort" in query and query["sort"] == "newest"
+        conditions = Conditions(
+            accounts, symbol, SIDES.get(query["side"]), _STATUSES[query["status"]], query["from_order_id"], is_falling
+        )
 
         def begin() -> Iterator[bytes]:
             nonlocal log_index
             state = self._reads.state
             log_index = state.index
-            found = newest_orders(state, conditions, limit + 1) if is_falling else found_orders(state, conditions)
-            return (_listed(order, state) for order in islice(found, limit + 1))
+            return (_listed(order, state) for order in islice(found_orders(state, conditions), limit + 1))
 
-        size = search_size(self._reads.state, conditions, MAX_INTEGER if is_falling else limit + 1)
-        if is_first_page(conditions) and not is_falling:  # A fork would cost more than skipping the ended orders.
+        size = search_size(self._reads.state, conditions, limit + 1)
+        if is_first_page(conditions):  # A fork would cost more than skipping the ended orders.
             size = min(size, max(limit + 1, slices.LARGEST_COPY))
         page = await self._service.slices.values(caller_of(request.scope).name, size, begin)
         headers = {NEXT_HEADER: str(decode_order(_unlisted(page[limit])[0]).order_id)} if len(page) > limit else {}
