@@ -14,6 +14,7 @@ from raftbook.vocabulary.records import Leg
 from raftbook.vocabulary.types import DAY_NS, SECOND_NS, LegType, Number, TransferType
 from tests.support.memory_node import make_config
 
+START = 20_000 * DAY_NS
 NAMES = ("ann", "bob", "cat")
 ACCOUNTS, AMOUNTS = st.sampled_from(NAMES), st.integers(1, 9).map(lambda units: Number(units, 0))
 
@@ -24,16 +25,38 @@ def legs(draw):
     return Leg(LegType(op), account, "USD", draw(AMOUNTS), other if op is TransferType.TRANSFER else None)
 
 
+SOME_LEGS = st.lists(legs(), max_size=3)
+
+
+@st.composite
+def lists(draw):
+    """Draws a sequence of lists of every kind, and the holds that they need. A plain list has no special leg."""
+    found, holds = [], []
+    for at, kind in enumerate(
+        draw(st.permutations(("zero", "capture", "keep", "release", "extend", "plain", "plain")))
+    ):
+        owner, account, name = draw(ACCOUNTS), draw(ACCOUNTS), f"hold-{at}"
+        special = {
+            "zero": Leg(LegType.DEPOSIT, account, "USD", Number(0, 0)),
+            "capture": Leg(LegType.CAPTURE, account, hold=name),
+            "keep": Leg(LegType.CAPTURE, account, amount=Number(1, 0), hold=name, keep_rest=True),
+            "release": Leg(LegType.RELEASE, account, hold=name),
+            "extend": Leg(LegType.EXTEND, account, hold=name, expire_time=START + 2 * DAY_NS),
+        }.get(kind) or draw(legs().filter(lambda leg, owner=owner: leg.account != owner))
+        holds.append(Hold(account, "USD", Number(5, 0), name, expire_time=START + DAY_NS))
+        found.append(TransferList(owner, f"list-{at}", (*draw(st.permutations([special, *draw(SOME_LEGS)])),)))
+    return holds, found
+
+
 @st.composite
 def every_kind(draw):
-    """Draws one payment of each kind. The list's last leg is of another account than the list."""
+    """Draws one payment of each other kind."""
     (account, other, _), amount = draw(st.permutations(NAMES)), draw(AMOUNTS)
-    payee, last_leg = draw(st.sampled_from((None, other))), draw(legs().filter(lambda leg: leg.account != account))
+    payee = draw(st.sampled_from((None, other)))
     return [
         Deposit(account, "USD", amount, "deposit"),
         Withdraw(account, "USD", amount, "withdrawal"),
         Transfer(account, "USD", amount, "transfer", other),
-        TransferList(account, "list", (*draw(st.lists(legs(), max_size=3)), last_leg)),
         Hold(account, "USD", amount, "captured", payee),
         Capture(account, "captured", draw(st.sampled_from((None, Number(1, 0))))),
         Hold(account, "USD", amount, "released", payee),
@@ -53,20 +76,22 @@ async def execute(service, commands, valid_for_ns=SECOND_NS):
     return [one.events[0] for one in executions]
 
 
-async def repeat_forgotten(payments):
-    with closing(MemoryService(make_config(), 20_000 * DAY_NS)) as service:
+async def repeat_forgotten(holds, payments):
+    with closing(MemoryService(make_config(), START)) as service:
         exchange = service.state.exchange
         exchange.registry.closed.kept = 1
-        await execute(service, [AddAsset("USD", 0), *(Deposit(one, "USD", Number(99, 0), "start") for one in NAMES)])
-        await execute(service, payments)
+        await execute(service, [AddAsset("USD", 0), *(Deposit(one, "USD", Number(999, 0), "start") for one in NAMES)])
+        await execute(service, [*holds, *payments])
         for turn in range(10):
             await execute(service, [Deposit("dan", "USD", Number(1, 0), f"{turn}-{at}") for at in range(5)])
         assert not any(exchange.references.known(one.account, one.reference) for one in payments)
         for valid_for_ns in (SECOND_NS, -SECOND_NS):
-            assert [event.duplicate for event in await execute(service, payments, valid_for_ns)] == [True] * 8
+            repeats = await execute(service, payments, valid_for_ns)
+            assert [event.duplicate for event in repeats] == [True] * len(payments)
 
 
 @settings(max_examples=15)
-@given(every_kind())
-def test_a_forgotten_payment_is_a_duplicate_also_if_its_repeat_is_late(payments):
-    asyncio.run(repeat_forgotten(payments))
+@given(lists(), every_kind())
+def test_a_forgotten_payment_is_a_duplicate_also_if_its_repeat_is_late(of_lists, others):
+    holds, payments = of_lists
+    asyncio.run(repeat_forgotten(holds, [*payments, *others]))
