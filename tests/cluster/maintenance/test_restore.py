@@ -17,8 +17,11 @@ from raftbook.cluster.replication.network.binding import encode_cluster_id
 from raftbook.cluster.replication.network.messages import Binding
 from raftbook.errors import ConfigError, DamagedLogError, DataFolderError, StorageError
 from raftbook.records.history.blocks import decompress
-from raftbook.records.history.lookups import FindItems
+from raftbook.records.history.lookups import FindItems, Items
+from raftbook.records.history.proofs import Proof
 from raftbook.records.history.store import Store
+from raftbook.records.history.worker.adopted import with_adopted
+from raftbook.records.history.worker.messages import Missing
 from raftbook.serving.process.node import run
 from raftbook.vocabulary.commands import AddNode, RaiseLevel
 from raftbook.vocabulary.types import NEWEST_LEVEL
@@ -79,6 +82,21 @@ def test_a_backup_with_an_old_history_format_is_restored_completely(tmp_path):
         assert not store.upkeep.is_converted
         page = answered(store, FindItems(0, 22))
     assert (page.complete_from, page.through, decompress(page.items, page.item_count)) == (0, 22, items)
+
+
+@pytest.mark.usefixtures("backup")
+def test_a_history_that_is_converted_only_in_part_grows_and_is_backed_up_and_adopted(tmp_path):
+    old, played = tmp_path / "old" / "n1", Played(seed=3, entries=21)
+    (old / HISTORY_PATH).unlink()
+    write_earlier_file(old / HISTORY_PATH, played.items(18), 18, items_per_block=2)
+    with closing(Store(old / HISTORY_PATH, is_durable=False)) as store:
+        store.upkeep.convert()
+        store.add(22, played.items(after=18), proof=Proof("n1", 1, 22))
+        assert store._connection.execute("SELECT count(DISTINCT block) FROM places").fetchone()[0] > 3
+    create_backup(old, tmp_path / "earlier", *N1)
+    copy, of_peers = tmp_path / "earlier" / HISTORY_PATH, Items(23, 22, 0, b"")
+    page = with_adopted(copy, Missing(0, 22, 0), of_peers, {"n1": 1}, played.terms)
+    assert (page.complete_from, page.through, decompress(page.items, page.item_count)) == (0, 22, played.items())
 
 
 def test_different_backups_restore_to_different_cluster_ids(backup, tmp_path):
