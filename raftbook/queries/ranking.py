@@ -30,7 +30,7 @@ class Valuation:
         if account in self._left_out or not (any(amounts.values()) or net_deposits):
             return
         value, unpriced = self._prices.worth(amounts)
-        profit, traded = self._prices.profit(held, net_deposits or {})
+        profit, traded = self._prices.profit(amounts, net_deposits or {})
         self._lacks_history |= net_deposits is None
         self._unpriced.update(unpriced, traded)
         known = None if net_deposits is None or traded else profit
@@ -48,13 +48,13 @@ class Valuation:
         ranks: dict[int, int] = {}
         for place in range(1, len(rows) + 1):
             score, account, value, profit, unpriced = heappop(rows)
-            yield Standing(
-                rank=ranks.setdefault(score, place),
-                account=account,
-                value=decimal_text(value, self._prices.decimals),
-                profit=None if profit is None else decimal_text(profit, self._prices.decimals),
-                unpriced=list(unpriced),
-            )
+            yield {
+                "rank": ranks.setdefault(score, place),
+                "account": account,
+                "value": decimal_text(value, self._prices.decimals),
+                "profit": None if profit is None else decimal_text(profit, self._prices.decimals),
+                "unpriced": list(unpriced),
+            }
 
     def ranking(self, *, settled: bool = False, named: Collection[str] = ()) -> Ranking:
         """Returns the ranking without its `accounts`."""

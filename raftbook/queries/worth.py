@@ -229,12 +229,12 @@ class Prices:
         self._prices = {name: above * (scale // below) for name, (above, below) in prices.items()}
         self._unit = scale * fine_units(1, self.decimals)
 
-    def amounts(self, held: Held) -> Counter[str]:
+    def amounts(self, held: Held) -> dict[str, int]:
         """Returns the balances plus what a settlement of the positions would pay, by asset.
 
         A position in a contract that has no price is listed under `contract SYMBOL`, like an asset that has no price.
         """
-        amounts = Counter(held.balances)
+        amounts = held.balances.copy()
         for symbol, quantity in held.positions.items():
             book = self._books[symbol]
             # The contract may have been paid out since `held` was read.
@@ -242,23 +242,25 @@ class Prices:
             if price is None:
                 amounts[f"contract {symbol}"] = quantity
             else:
-                payout = position_record(book, "", quantity, 0, price).value
-                amounts[str(book.instrument.quote_asset)] += fine_units(*payout)
+                asset, payout = str(book.instrument.quote_asset), position_record(book, "", quantity, 0, price).value
+                amounts[asset] = amounts.get(asset, 0) + fine_units(*payout)
         return amounts
 
     def worth(self, amounts: Mapping[str, int]) -> Worth:
-        total = sum(amount * self._prices.get(asset, 0) for asset, amount in amounts.items())
-        unpriced = sorted(asset for asset, amount in amounts.items() if amount and asset not in self._prices)
-        return Worth((2 * total + self._unit) // (2 * self._unit), unpriced)
+        total, unpriced = 0, []
+        for asset, amount in amounts.items():
+            if asset in self._prices:
+                total += amount * self._prices[asset]
+            elif amount:
+                unpriced.append(asset)
+        return Worth((2 * total + self._unit) // (2 * self._unit), sorted(unpriced))
 
-    def profit(self, held: Held, net_deposits: Mapping[str, int]) -> Worth:
-        """Returns the profit compared with just keeping the `net_deposits`.
+    def profit(self, amounts: dict[str, int], net_deposits: Mapping[str, int]) -> Worth:
+        """Returns the profit of these `amounts`, compared with just keeping the `net_deposits`.
 
         The figure is not reliable if the result lists anything as `unpriced`.
         """
-        amounts = self.amounts(held)
-        amounts.subtract(net_deposits)
-        return self.worth(amounts)
+        return self.worth(amounts | {asset: amounts.get(asset, 0) - amount for asset, amount in net_deposits.items()})
 
     def medians(self, contracts: Iterable[str]) -> dict[str, int]:
         """Returns the median price of each market that gives an asset its price, and of these open contracts."""

@@ -1,9 +1,9 @@
+# Compiled with mypyc.
 """Says what an event does to balances. The feeds, the history and the protocols all ask here. Pure."""
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-
-from msgspec import Struct
+from typing import final
 
 from raftbook.vocabulary.events import (
     AccountEvent,
@@ -17,41 +17,41 @@ from raftbook.vocabulary.events import (
     TransferEvent,
 )
 from raftbook.vocabulary.records import Instrument
-from raftbook.vocabulary.types import Number, TransferType
+from raftbook.vocabulary.types import TransferType
 
 Payment = TransferEvent | PositionEvent | MovementEvent
 """The events that state their amounts. Those of a trade follow from its instrument (history/money/movements.py)."""
 
 
-class Change(Struct, frozen=True, array_like=True, gc=False):
-    """A credit to an account, or a debit if `amount` is negative. `amount` has the asset's decimals at that time.
+@final
+class Change:
+    """A credit to an account, or a debit if `units` is negative. `decimals` are those of the asset at that time.
 
     `cause` is `trade`, `fee`, `settlement`, the `op` of a transfer or the Cause of an adjustment. `order_id` is the
     account's order, or None for a fee account that collects a fee. `other_account` is the other side of a `transfer`.
     """
 
-    account: str
-    asset: str
-    amount: Number
-    cause: str
-    order_id: int | None = None
-    other_account: str | None = None
+    __slots__ = ("account", "asset", "cause", "decimals", "order_id", "other_account", "units")
+
+    def __init__(
+        self, account: str, asset: str, units: int, decimals: int, cause: str, order_id: int | None, other: str | None
+    ) -> None:
+        self.account, self.asset, self.units, self.decimals = account, asset, units, decimals
+        self.cause, self.order_id, self.other_account = cause, order_id, other
 
 
 def changes_by(event: Payment) -> list[Change]:
     """Returns the balance changes of a transfer, a payout or an adjustment. A duplicate has none."""
-    account, asset, amount = event.account, event.asset, event.amount
-    if isinstance(event, PositionEvent):
-        return [Change(account, asset, amount, "settlement")] if amount.mantissa else []
-    if isinstance(event, MovementEvent):
-        return [Change(account, asset, amount, event.cause.label, event.order_id)]
+    account, asset, (units, decimals) = event.account, event.asset, event.amount
+    if not isinstance(event, TransferEvent):
+        if isinstance(event, MovementEvent):
+            return [Change(account, asset, units, decimals, event.cause.label, event.order_id, None)]
+        return [Change(account, asset, units, decimals, "settlement", None, None)] if units else []
     if event.duplicate:
         return []
-    cause = event.op.label
-    if event.op is TransferType.DEPOSIT:
-        return [Change(account, asset, amount, cause)]
-    paid = Change(account, asset, Number(-amount.mantissa, amount.decimals), cause, None, event.to_account)
-    return [paid] if event.to_account is None else [paid, Change(event.to_account, asset, amount, cause, None, account)]
+    op, payee = event.op, event.to_account
+    own = Change(account, asset, units if op is TransferType.DEPOSIT else -units, decimals, op.label, None, payee)
+    return [own] if payee is None else [own, Change(payee, asset, units, decimals, own.cause, None, account)]
 
 
 def touched_balances(events: Iterable[Event], instruments: Mapping[str, Instrument]) -> dict[str, dict[str, None]]:

@@ -782,7 +782,9 @@ def fine_units(mantissa: int, decimals: int) -> int:
 
     A notional may have more decimals, but those are zeros, so nothing is lost.
     """
-    return mantissa * POWERS_OF_TEN[MAX_DECIMALS] // POWERS_OF_TEN[decimals]
+    if decimals > MAX_DECIMALS:
+        return mantissa // POWERS_OF_TEN[decimals - MAX_DECIMALS]
+    return mantissa * POWERS_OF_TEN[MAX_DECIMALS - decimals]
 
 
 def account_of_fix_sender(sender: str) -> str | None:

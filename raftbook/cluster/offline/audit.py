@@ -170,7 +170,7 @@ class Audit:
         terms = money_terms(instrument, self._exchange.assets)
         changes = [] if terms is None else changes_by_trade(trade, terms)
         if instrument.is_contract:
-            self._contracts[trade.symbol].collateral -= sum(change.amount.mantissa for change in changes)
+            self._contracts[trade.symbol].collateral -= sum(change.units for change in changes)
             self._change_positions(trade)
         for change in changes:
             self._move(trade, change)
@@ -211,7 +211,7 @@ class Audit:
             self.flows[event.asset][flow] += event.amount.mantissa
 
     def _move(self, event: Trade | TransferEvent | PositionEvent | MovementEvent, change: Change) -> None:
-        account, asset, amount = change.account, change.asset, change.amount.mantissa
+        account, asset, amount = change.account, change.asset, change.units
         balances = self._balances.setdefault(account, {})
         balances[asset] = balances.get(asset, 0) + amount
         if is_collected(change):

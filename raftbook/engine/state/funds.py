@@ -1,7 +1,8 @@
 # Compiled with mypyc.
 """The assets, their totals, and the debts in them. Each account keeps its own balances."""
 
-from typing import TYPE_CHECKING, final
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final, final
 
 from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import MAX_INTEGER, Number
@@ -10,6 +11,9 @@ if TYPE_CHECKING:
     from raftbook.engine.book.account import Account
     from raftbook.engine.book.registry import OrderRegistry
     from raftbook.engine.instrument.amounts import Balance
+
+_new_number: Final[Callable[..., Number]] = tuple.__new__
+_new_record: Final[Callable[..., BalanceRecord]] = tuple.__new__
 
 
 @final
@@ -66,5 +70,6 @@ class Funds:
                 if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit or balance.held):
                     decimals = self.assets[of_asset].decimals
                     amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
-                    found.append(BalanceRecord(name, of_asset, *[Number(amount, decimals) for amount in amounts]))
+                    numbers = [_new_number(Number, (amount, decimals)) for amount in amounts]
+                    found.append(_new_record(BalanceRecord, [name, of_asset, *numbers]))
         return found

@@ -162,7 +162,8 @@ class AccountEvents:
             if isinstance(event, OrderEvent | Trade) and is_listed(instrument := instruments[event.symbol]):
                 yield from self._reports(event, foresight, instrument)
         for change in entry.payments.get(self.account, ()):
-            yield {"e": "balanceUpdate", "E": time, "a": change.asset, "d": number_text(change.amount), "T": time}
+            amount = decimal_text(change.units, change.decimals)
+            yield {"e": "balanceUpdate", "E": time, "a": change.asset, "d": amount, "T": time}
         # Even instruments that this API does not list, such as contracts, change balances.
         if assets := entry.with_money(instruments).get(self.account):
             balances = [self._balance(asset, feed) for asset in assets]

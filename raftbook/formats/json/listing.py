@@ -20,7 +20,7 @@ def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Js
     Reading the state is quick, and happens now. The returned function builds the JSON, and may be called at any later
     time.
     """
-    book = exchange.books[symbol]
+    book = exchange.live_books.get(symbol) or exchange.books[symbol]
     instrument, settlement, contract = book.instrument, book.listing.settlement, book.listing.contract
     json: Json = {}
     if book.calendar is not None and (step := next(exchange.coming_steps(symbol, now), None)) is not None:
@@ -42,11 +42,11 @@ def listing_writer(exchange: Exchange, symbol: str, now: int) -> Callable[[], Js
             json["answer_text"] = wording.answer_texts[exchange.catalog.questions[wording.question].index(symbol)]
         if wording is not None and wording.edited_at is not None:
             json |= {"title": wording.title, "edited_at": wording.edited_at}
-    return partial(_listing, instrument, book.status, exchange.schedule(symbol), json)
+    return partial(_listing, instrument, book.phase, None if book.calendar is None else book.calendar.schedule, json)
 
 
-def _listing(instrument: Instrument, status: TradingStatus, schedule: Schedule | None, figures: Json) -> Json:
-    json = instrument_to_json(instrument, status)
+def _listing(instrument: Instrument, phase: int, schedule: Schedule | None, figures: Json) -> Json:
+    json = instrument_to_json(instrument, TradingStatus(phase))
     if schedule is not None:
         json["schedule"] = record_to_json(schedule)
     return json | figures

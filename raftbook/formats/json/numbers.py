@@ -6,7 +6,6 @@ are refused.
 """
 
 import re
-from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from raftbook.formats.json.typed.typed_numbers import doubt_about
@@ -67,9 +66,8 @@ def number_text(number: Number) -> str:
     return decimal_text(number.mantissa, number.decimals)
 
 
-@lru_cache(maxsize=65_536)
 def decimal_text(units: int, decimals: int) -> str:
-    """Formats `units` * 10**-`decimals` with exactly that many decimals. It is cached, since values repeat often."""
+    """Formats `units` * 10**-`decimals` with exactly that many decimals."""
     if decimals == 0:
         return str(units)
     if units < 0:
@@ -77,7 +75,7 @@ def decimal_text(units: int, decimals: int) -> str:
     digits = str(units)
     if len(digits) > decimals:
         return f"{digits[:-decimals]}.{digits[-decimals:]}"
-    return f"0.{digits:0>{decimals}}"
+    return "0." + "0" * (decimals - len(digits)) + digits
 
 
 def price_text(price: int, instrument: Instrument) -> str:

@@ -79,10 +79,15 @@ Instruments with the same decimals and price floor share one table.
 def _write_average(out: BytesWriter, notional: int, quantity: int, decimals: int) -> None:
     units, places = average_units(notional, quantity, decimals)
     out.write(b',"average_price":"')
+    _write_number(out, units, places)
+
+
+def _write_number(out: BytesWriter, units: int, decimals: int) -> None:
+    """Writes a decimal of any sign and size, and its closing quote."""
     if 0 <= units <= MAX_INTEGER:
-        write_decimal(out, units, places)
+        write_decimal(out, units, decimals)
     else:
-        out.write(decimal_text(units, places).encode())
+        out.write(decimal_text(units, decimals).encode())
     out.append(34)
 
 
@@ -426,14 +431,10 @@ class EventText(Cursor):
             self.next_length()
             out.write(name)
             mantissa = self.next_any_integer()
-            out.write(decimal_text(mantissa, self.next_integer()).encode())
-            out.append(34)
+            _write_number(out, mantissa, self.next_integer())
         elif kind in (FEE, BOUND):
             out.write(name)
-            out.write(
-                decimal_text(self.next_any_integer(), FEE_DECIMALS if kind == FEE else self._decimals[PRICE]).encode()
-            )
-            out.append(34)
+            _write_number(out, self.next_any_integer(), FEE_DECIMALS if kind == FEE else self._decimals[PRICE])
         elif kind == ITEMS:
             out.write(name + self._items(name[2:-2].decode()))
         elif kind == NESTED and name == _LEGS:

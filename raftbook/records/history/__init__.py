@@ -21,6 +21,7 @@ block yet. A *gap* is a range of log entries that the history lacks. *Retention*
     retained_totals.py  the daily candles and totals that outlive retention
     conversion.py       rewrites the large blocks of earlier releases (the *old layout*) as small, indexed blocks
     blocks.py           packs, finds and checks the blocks of items
+    ledger_lines.py     the balance changes among items, and their JSON
     proofs.py           shows which log a file belongs to
     sqlite_file.py      the connection, and the space that the file takes
     block_table.py      writes the blocks, and keeps their index and the candles in step

@@ -21,8 +21,10 @@ from raftbook.records.history.busts import busted_by, busted_trades
 from raftbook.records.history.candle_table import CandleTable
 from raftbook.records.history.checksums import DamagedFileError, Row
 from raftbook.records.history.conversion import FIRST_NEW_BLOCK, LAST_LARGE_BLOCK
+from raftbook.records.history.folding import add_leaf
 from raftbook.records.history.items import ACCEPTED, head_of, log_index_of, place_of
 from raftbook.records.history.money.sums import Sums
+from raftbook.records.history.money.terms import TermsCache
 from raftbook.records.history.postings import Postings, add_money
 from raftbook.records.history.sqlite_file import SqliteFile
 from raftbook.vocabulary.codes import ORDER_FILLED, TRADE
@@ -57,8 +59,8 @@ def _split_into_blocks(items: list[bytes], size: int) -> tuple[list[list[bytes]]
 class BlockTable:
     """Writes the tables `blocks` and `fresh`. The caller holds a transaction, and calls `forget` if that fails."""
 
-    def __init__(self, file: SqliteFile, large_up_to: int) -> None:
-        self._connection = file.connection
+    def __init__(self, file: SqliteFile, large_up_to: int, terms: TermsCache) -> None:
+        self._connection, self._terms = file.connection, terms
         self.candles = CandleTable(file.connection)
         self.large_up_to = large_up_to
         """Items up to this log index are stored in the old file layout, whose larger blocks take less space."""
@@ -101,7 +103,7 @@ class BlockTable:
                 # covers. In that case the index is rebuilt from the remaining blocks, so that a small file does not get
                 # a large index.
                 if self.first_block() <= newest.first + newest.block_count // 2:
-                    sections.add_section(self._connection, newest)
+                    add_leaf(self._connection, newest, self._terms)
                     self.is_packed = False
         self.candles.add_minutes(minutes.candles())
 
@@ -166,7 +168,7 @@ class BlockTable:
         (end,) = connection.execute(sql, (FIRST_NEW_BLOCK, LAST_LARGE_BLOCK)).fetchone()
         postings, minutes = Postings(end - len(blocks)), Minutes()
         self._insert_blocks(postings, blocks, minutes)
-        sections.add_section(connection, postings)
+        add_leaf(connection, postings, self._terms)
         for symbol, candles in minutes.candles().items():
             self.candles.add_details(symbol, candles)
 

@@ -3,7 +3,8 @@
 Such a file has blocks of 4,096 items, and no sections. Its table `places` says which accounts and symbols occur in
 each block. The file is converted in place, from its newest block to its oldest: one transaction replaces a few large
 blocks by small ones and their section. So a kill or a full disk loses nothing, and the conversion needs no copy.
-Until a large block is converted, searches find it through `places`, and the candles lack the details of its trades.
+Until a large block is converted, searches find it through `places` (`Reader.with_large_blocks`), and the candles lack
+the details of its trades.
 
 Small blocks take about twice the room. So conversion waits until the size limit and the disk allow it (limits.py).
 For the same reason, a copy of an unconverted file (gap_fill.py) keeps the large blocks.

@@ -13,7 +13,7 @@ from raftbook.market_data.aggregates import Aggregate
 from raftbook.market_data.candles import Candle
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import LogPosition
-from raftbook.records.history.ledger import Holdings, LedgerChange
+from raftbook.records.history.ledger import Holdings
 from raftbook.vocabulary.records import AssetRecord, HoldRecord
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
@@ -369,10 +369,13 @@ class KnownReferences(Struct, frozen=True, array_like=True):
 
 
 class Lines(Struct, frozen=True, array_like=True):
-    """A page of an account's balance changes. `complete_from` and `cursor` are as in Page."""
+    """A page of an account's balance changes. `complete_from` and `cursor` are as in Page.
+
+    A line is the JSON of a `documents.LedgerLine`, so that the node has no work for each line.
+    """
 
     complete_from: int
-    lines: list[LedgerChange]
+    lines: list[bytes]
     cursor: Cursor | None = None
 
 
@@ -385,16 +388,17 @@ class Stretch(Struct, frozen=True, array_like=True):
 
     If more items follow, `timestamp` is the time of this batch's last item. If the history lacks the start of the
     batch, the batch is empty, and `resumes_at` is the next log index that the history has. `corrected_trades` are the
-    ids of the trades busted in this batch.
+    ids of the trades busted in this batch, and `corrected_symbols` the contracts whose result it corrects.
     """
 
     cursor: Cursor
     last: LogPosition | None
     found: dict[str, list[FoundItem]] = {}
-    lines: list[LedgerChange] = []
+    lines: list[bytes] = []
     timestamp: int | None = None
     resumes_at: int | None = None
     corrected_trades: list[int] = []
+    corrected_symbols: list[str] = []
 
 
 class Balances(Struct, frozen=True, array_like=True):

@@ -19,7 +19,6 @@ from itertools import batched, islice
 from typing import Final
 
 from raftbook.records.history.blocks import block_at, read_block, read_fresh, row_of_block
-from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import log_index_of
 from raftbook.records.history.money.sums import COLLECTED, Sums, is_account
 from raftbook.records.history.postings import add_money
@@ -66,20 +65,18 @@ class PastAmounts:
     ) -> None:
         self._reader, self._blocks_in, newest = reader, blocks_in, reader.newest
         self._accounts = None if accounts is None else {*accounts}
-        self._names = None if has_fee_account or accounts is None else tuple(accounts)
+        self.names = None if has_fee_account or accounts is None else tuple(accounts)
         """The names that an item must contain. None with a fee account, since trades do not say who gets their fees."""
         self._rows = None if accounts is None else frozenset((*accounts, *[COLLECTED] * has_fee_account))
         # The writer goes on adding to the sums of the newest blocks, so copy them now.
         self._newest = HistoryBlocks(newest.first, newest.first + newest.block_count - 1)
-        self._newest_rows = [(name, newest.sums.row_of(name)) for name in self._rows or ()]
+        parts = newest.sums, newest.transfer_sums
+        self._newest_rows = [(name, sums.row_of(name)) for sums in parts for name in self._rows or ()]
 
     def items_in(self, number: int) -> list[bytes]:
         """Returns the items of a block, without most of those that cannot concern the accounts."""
-        connection, parts = self._reader.connection, None if self._names is None else [*map(encode_plain, self._names)]
+        connection, parts = self._reader.connection, None if self.names is None else [*map(encode_plain, self.names)]
         return read_fresh(connection, parts) if number == FRESH else read_block(connection, number, parts)
-
-    def large_blocks(self, within: HistoryBlocks) -> Iterable[int]:
-        return large_blocks_with(self._reader.connection, self._names, within) if self._reader.has_large_blocks else ()
 
     def from_start(self, block: int) -> Generator[None, None, Amounts | None]:
         """Adds up all changes up to the end of `block`. Returns None if too many blocks would have to be read."""
@@ -118,7 +115,7 @@ class PastAmounts:
         amounts, added, taken = Amounts(), Sums(), Sums()
         if within.first > within.last:
             return amounts
-        if any(islice(self.large_blocks(within), MOST_LARGE_BLOCKS, None)):
+        if any(islice(self._reader.with_large_blocks((), self.names, within), MOST_LARGE_BLOCKS, None)):
             return None
         whole, rest = split_by_sections(self._reader.connection, within)
         for section in whole:

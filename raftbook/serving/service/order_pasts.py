@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
+import msgspec
+
 from raftbook.errors import NotReadyError
 from raftbook.queries import State
 from raftbook.queries.accounts import balances_of
@@ -176,7 +178,8 @@ async def last_change(reads: Reads, account: str) -> int:
     if exchange.adjustments.records and exchange.adjustments.records[-1].made_at > max(times, default=0):
         last = Find("transfers", 1, from_time=max(times, default=0), to_time=now + 1, newest_first=True)
         of_ledger = FindLedger(account, None, holdings_of(reads, account), last)
-        times += [line.timestamp for line in (await reads.history.ask(of_ledger, Lines, timeout_s=TIMEOUT_S)).lines]
+        page = await reads.history.ask(of_ledger, Lines, timeout_s=TIMEOUT_S)
+        times += [msgspec.json.decode(line)["timestamp"] for line in page.lines]
     return max(times, default=0)
 
 

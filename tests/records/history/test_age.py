@@ -1,7 +1,9 @@
 """An old history: it costs no more for ended instruments, warns before it is full, and keeps its totals and days."""
 
+import json
 from collections import Counter, defaultdict
 from contextlib import closing
+from decimal import Decimal
 from functools import cache
 from random import Random
 
@@ -20,7 +22,7 @@ from raftbook.records.history.store import Store
 from raftbook.records.history.worker.gap_fill import GapFill
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import encode_plain
-from raftbook.vocabulary.types import DAY_NS, Side, fine_units
+from raftbook.vocabulary.types import DAY_NS, Side
 from tests.records.history.money_market import ACCOUNTS, MoneyFlow, adjusted_market
 from tests.records.history.played import START_NS, Played
 from tests.support.direct_history import answered
@@ -71,11 +73,12 @@ def test_fee_and_deposit_totals_match_the_ledgers_after_any_pruning(tmp_path, li
         with closing(live(tmp_path / str(life), played, numbers, ("remove", "remove", "expire"))) as store:
             index = max(store.extent.removed_up_to, store.index - numbers.choice((0, 9)))
             fees, net_deposits = Counter(), defaultdict(Counter)
-            for at, change in ((line.log_index, line.change) for line in lines):
-                if at <= store.index and change.cause.startswith("fee") and change.order_id is None:
-                    fees[change.asset] += fine_units(*change.amount)
-                elif at <= index and change.cause in ("deposit", "withdraw", "transfer"):
-                    net_deposits[change.account][change.asset] += fine_units(*change.amount)
+            for line in lines:
+                at, cause, amount = line["log_index"], line["cause"], int(Decimal(line["amount"]).scaleb(18))
+                if at <= store.index and cause.startswith("fee") and "order_id" not in line:
+                    fees[line["asset"]] += amount
+                elif at <= index and cause in ("deposit", "withdraw", "transfer"):
+                    net_deposits[line["account"]][line["asset"]] += amount
             assert totals_of(store, index) == (fees if store.upkeep.is_converted else None, net_deposits), life
 
 
@@ -184,7 +187,7 @@ def test_a_ledger_with_few_blocks_in_a_section_loads_only_the_terms_that_it_read
     count, asked = 9 * 2 * sections.BLOCKS_PER_SECTION + 5, []
     with closing(products(tmp_path / "a", count, asked)) as store:
         question = FindLedger("a", asset, Holdings(count, [], False), Find("transfers", 3))
-        assert answered(store, question).lines[0].symbol == "P1"
+        assert json.loads(answered(store, question).lines[0])["symbol"] == "P1"
     assert len(asked) < count / 2
 
 
@@ -200,7 +203,9 @@ def test_the_cost_of_ledger_queries_and_pruning_stays_flat_with_nine_times_as_ma
                 for account, newest_first in (("a", True), ("a", False), ("fees", True), ("fees", False)):
                     page = Find("transfers", 3, newest_first=newest_first)
                     question = FindLedger(account, "USD", Holdings(count, [], account == "fees"), page)
-                    assert answer_of(reader, question).lines[0].symbol == f"P{count if newest_first else 1}"
+                    assert (
+                        json.loads(answer_of(reader, question).lines[0])["symbol"] == f"P{count if newest_first else 1}"
+                    )
                 assert all(answer_of(reader, question).row for question in (FindFees(), FindNetDeposits(count)))
             lookups = len(asked)
             store.retention.remove_oldest()

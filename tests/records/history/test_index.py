@@ -12,11 +12,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftbook.engine import AddAsset, Deposit, Entry, Exchange, Number, Run
 from raftbook.extras.sandbox.memory.history import answer_of
 from raftbook.market_data.candles import without_details
 from raftbook.records.history import block_table, retention, sections, sqlite_file
+from raftbook.records.history import blocks as blocks_module
 from raftbook.records.history.blocks import decompress, read_fresh
-from raftbook.records.history.items import ACCEPTED, place_of
+from raftbook.records.history.items import ACCEPTED, decode_hold, place_of
 from raftbook.records.history.lookups import (
     CLOSES,
     TAKER,
@@ -31,14 +33,16 @@ from raftbook.records.history.lookups import (
     FindWindows,
     FoundItem,
 )
+from raftbook.records.history.postings import ENDED_HOLDS
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import ORDER_CANCELED, ORDER_FILLED, TRADE, TRANSFERRED
+from raftbook.vocabulary.commands import Hold, Release
 from raftbook.vocabulary.event_bytes import decode_plain, encode_plain
 from raftbook.vocabulary.events import OrderState, Trade, TransferEvent
-from raftbook.vocabulary.types import MAX_INTEGER, OrderStatus, Side, TransferType
+from raftbook.vocabulary.types import MAX_INTEGER, NEWEST_LEVEL, OrderStatus, Side, TransferType
 from tests.records.history.earlier_file import OPENING, write_earlier_file
 from tests.records.history.played import ACCOUNTS, START_NS, SYMBOLS, Played
-from tests.support.direct_history import answered
+from tests.support.direct_history import answered, take_in
 from tests.support.history.blocks import pack, work_of
 
 ENTRIES = 300
@@ -439,3 +443,23 @@ def test_query_work_grows_at_most_logarithmically_with_the_history(tmp_path, mon
             later_blocks, later_instructions = work_of(long, of_long, monkeypatch)
             assert later_blocks <= min(blocks + 2, 14), of_long
             assert later_instructions <= 2.5 * instructions, of_long
+
+
+@pytest.mark.parametrize("accounts", [None, ("a",)])
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_a_search_for_ended_holds_skips_the_blocks_of_transfers(tmp_path, monkeypatch, accounts, is_of_earlier_release):
+    exchange, one = Exchange(feature_level=NEWEST_LEVEL), Number(1, 0)
+    commands = [AddAsset("USD", 0)]
+    for at in range(6):
+        commands += [Deposit("a", "USD", one, f"{at}-{number}") for number in range(30)]
+        commands += [Hold("a", "USD", one, f"h{at}"), Release("a", f"h{at}")] * (at % 2)
+    with closing(Store(":memory:", is_durable=False)) as store:
+        take_in(store, 1, exchange.execute_entry(1, Entry(START_NS, (Run("n1", 1, (*commands,)),))))
+        pack(store)
+        if is_of_earlier_release:
+            store._connection.execute("DELETE FROM postings WHERE name = ?", (ENDED_HOLDS,))
+        read, inflate = [], blocks_module.inflate
+        monkeypatch.setattr(blocks_module, "inflate", lambda raw: read.append(raw) or inflate(raw))
+        page = answer_of(store.reader(), Find("holds", 9, accounts))
+    assert [decode_hold(one.item).hold.reference for one in page.answers] == ["h1", "h3", "h5"]
+    assert len(read) > 40 if is_of_earlier_release else len(read) <= 3

@@ -2,15 +2,15 @@
 
 from collections import Counter
 from contextlib import closing
-from copy import replace
+from decimal import Decimal
 from random import Random
 
 import msgspec
 import pytest
-from msgspec.structs import astuple
 
-from raftbook.formats.json.numbers import number_text
-from raftbook.records.history import past_amounts
+from raftbook.records.history import ledger, past_amounts
+from raftbook.records.history.conversion import FIRST_NEW_BLOCK
+from raftbook.records.history.extent import Span
 from raftbook.records.history.items import place_of
 from raftbook.records.history.ledger import Holdings
 from raftbook.records.history.lookups import Balances, Find, FindBalances, FindFees, FindLedger
@@ -20,7 +20,7 @@ from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
 from raftbook.vocabulary.records import BalanceRecord, Instrument
-from raftbook.vocabulary.types import MAX_INTEGER, Cause, FeeAsset, Number, Side, TransferType, fine_units
+from raftbook.vocabulary.types import MAX_INTEGER, Cause, FeeAsset, Number, Side, TransferType
 from tests.records.history.earlier_file import write_earlier_file
 from tests.records.history.money_market import ACCOUNTS, ASSETS, adjusted_market, money_market
 from tests.records.history.played import START_NS
@@ -38,8 +38,8 @@ pytestmark = pytest.mark.xdist_group("history")
 def test_a_ledger_with_history_gaps_never_shows_a_wrong_balance(tmp_path, seed, lives):
     played, numbers = adjusted_market(seed), Random(seed)
     true = true_ledgers(played, tmp_path / "whole")
-    assert {line.change.asset for line in true["venue"] if line.change.cause == "fee"} == {"USD", "COIN"}
-    causes = {line.change.cause for lines in true.values() for line in lines}
+    assert {line["asset"] for line in true["venue"] if line["cause"] == "fee"} == {"USD", "COIN"}
+    causes = {line["cause"] for lines in true.values() for line in lines}
     assert causes > {"settlement", *(cause.label for cause in Cause)} - {"refund"}  # This flow has no refunds.
     assert any(trade.taker_closed_quantity or trade.maker_closed_quantity for trade in played.trades)
     for life in range(lives):
@@ -51,14 +51,14 @@ def test_a_ledger_with_history_gaps_never_shows_a_wrong_balance(tmp_path, seed, 
                 asset, since = numbers.choice((None, *ASSETS)), played.told[numbers.choice((1, 1, 70))].timestamp
                 page = {"limit": numbers.choice((11, 40)), "newest_first": numbers.random() < 0.5, "from_time": since}
                 found = lines_of(store, account, holdings_of(played, account, index), asset, **page)
-                expected, kept = [], {*map(astuple, found)}
+                expected, kept = [], {(*line.items(),) for line in found}
                 for line in true[account]:
-                    at, time = line.log_index, line.timestamp
-                    if at <= index and time >= since and asset in (None, line.change.asset):
+                    at, time = line["log_index"], line["timestamp"]
+                    if at <= index and time >= since and asset in (None, line["asset"]):
                         lacks_before = any(after < min(at, up_to) for after, up_to in holes)
                         lacks_after = any(up_to >= at for _, up_to in holes)
-                        one = replace(line, balance=None) if lacks_before and lacks_after else line
-                        if astuple(one) in kept or not any(after < at <= up_to for after, up_to in holes):
+                        one = line | {"balance": None} if lacks_before and lacks_after else line
+                        if (*one.items(),) in kept or not any(after < at <= up_to for after, up_to in holes):
                             expected.append(one)
                 assert found == expected, (life, account, extent)
 
@@ -84,13 +84,13 @@ def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_i
                 answer = encode_plain(answered(store, msgspec.msgpack.decode(question, type=FindBalances)))
                 rows = msgspec.msgpack.decode(answer, type=Balances).rows
                 found = rows and [tuple(msgspec.json.decode(row).values()) for row in rows]
-                lines = [line for name in names for line in true[name] if asset in (None, line.change.asset)]
-                last = {(one.change.account, one.change.asset): one.balance for one in lines if one.timestamp < before}
+                lines = [line for name in names for line in true[name] if asset in (None, line["asset"])]
+                last = {(one["account"], one["asset"]): one["balance"] for one in lines if one["timestamp"] < before}
                 earlier = max((place.log_index for place in places if place.timestamp < before), default=0)
                 later = min((place.log_index for place in places if place.timestamp >= before), default=MAX_INTEGER)
                 is_whole_before = all(later <= after for after, _ in holes)
                 is_whole_after = all(up_to < earlier for _, up_to in holes)
-                expected = [(*name, number_text(last[name])) for name in sorted(last) if last[name].mantissa]
+                expected = [(*name, last[name]) for name in sorted(last) if Decimal(last[name])]
                 assert found == (expected if is_whole_before or is_whole_after else None), (life, accounts, holes)
 
 
@@ -98,8 +98,8 @@ def test_a_past_balance_is_known_only_if_the_history_before_or_after_that_time_i
 def test_fee_totals_match_the_ledger_or_are_unknown_if_history_is_missing(tmp_path):
     played, numbers, outcomes = adjusted_market(), Random(1), set()
     lines = [line for lines in true_ledgers(played, tmp_path / "whole").values() for line in lines]
-    collected = [line for line in lines if line.change.cause.startswith("fee") and line.change.order_id is None]
-    assert any(line.change.cause == "fee_correction" for line in collected)
+    collected = [line for line in lines if line["cause"].startswith("fee") and "order_id" not in line]
+    assert any(line["cause"] == "fee_correction" for line in collected)
     for life in range(12):
         with closing(live(tmp_path / str(life), played, numbers, () if life % 3 else ("gap",))) as store:
             store.add(played.index, played.items(after=store.index))
@@ -112,9 +112,44 @@ def test_fee_totals_match_the_ledger_or_are_unknown_if_history_is_missing(tmp_pa
             fees = Counter(fees_in(row))
             for asset in ASSETS:
                 assert fees[asset] == sum(
-                    fine_units(*one.change.amount) for one in collected if one.change.asset == asset
+                    Decimal(one["amount"]).scaleb(18) for one in collected if one["asset"] == asset
                 )
     assert outcomes == {True, False}
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+def test_only_the_first_page_of_a_ledger_sums_the_rest_of_the_history(tmp_path, monkeypatch, newest_first):
+    played, sums, from_start = money_market(), [], past_amounts.PastAmounts.from_start
+    monkeypatch.setattr(past_amounts.PastAmounts, "from_start", lambda *given: sums.append(1) or from_start(*given))
+    with closing(Store(tmp_path / "history.sqlite", is_durable=False, terms=played.terms)) as store:
+        store.add(40, played.items(40))
+        holdings = holdings_of(played, "bob", 40)
+        in_pages = lines_of(store, "bob", holdings, limit=3, newest_first=newest_first)
+        assert (len(sums), len(in_pages) > 9) == (1, True)
+        assert in_pages == lines_of(store, "bob", holdings)
+
+
+@pytest.mark.parametrize(("loss", "balances"), [("cut", ["30", "40"]), ("gap", [None, "4"])])
+def test_the_next_page_of_a_ledger_is_summed_anew_if_the_history_has_changed(tmp_path, loss, balances):
+    def deposits(amount, indexes):
+        fields = TransferType.DEPOSIT, "a", "X", (amount, 0), "r", None, False
+        return [encode_plain((TRANSFERRED, index, index, *fields)) for index in indexes]
+
+    def page(total, limit, cursor=None):
+        holdings = Holdings(4, [BalanceRecord("a", "X", *[Number(total, 0)] * 4)], False)
+        return answered(store, FindLedger("a", None, holdings, Find("transfers", limit, cursor=cursor)))
+
+    with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
+        store.add(4, deposits(1, range(1, 5)))
+        cursor = page(4, 2 if loss == "cut" else 1).cursor
+        if loss == "cut":
+            store.cut(0)
+            store.add(4, deposits(10, range(1, 5)))
+        else:
+            store._blocks.replace_block((FIRST_NEW_BLOCK, 4, 4, 0, None), deposits(1, (1, 3, 4)))
+            store.add_gaps([Span(1, 3)])
+        lines = page(int(balances[-1]), 9, cursor).lines
+    assert [msgspec.json.decode(line)["balance"] for line in lines] == balances
 
 
 def test_a_duplicated_deposit_makes_the_ledger_balances_of_its_asset_unknown(tmp_path):
@@ -125,11 +160,12 @@ def test_a_duplicated_deposit_makes_the_ledger_balances_of_its_asset_unknown(tmp
     with closing(Store(tmp_path / "history.sqlite", is_durable=False, terms=played.terms)) as store:
         store.add(20, [deposit, *items])
         lines = lines_of(store, "alice", holdings_of(played, "alice", 20))
-    assert {(line.change.asset, line.balance is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
+    assert {(line["asset"], line["balance"] is None) for line in lines} == {(one, one == "USD") for one in ASSETS}
 
 
 def test_converting_an_old_format_file_fills_in_missing_ledger_balances(tmp_path, monkeypatch):
     monkeypatch.setattr(past_amounts, "MOST_LARGE_BLOCKS", 2)
+    monkeypatch.setattr(ledger, "_MOST_PAGE_ENDS", 0)  # Otherwise each page gets its balances from the one before.
     played, path = money_market(), tmp_path / "history.sqlite"
     write_earlier_file(path, played.items(60), 60, items_per_block=10)
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
@@ -139,7 +175,9 @@ def test_converting_an_old_format_file_fills_in_missing_ledger_balances(tmp_path
         after = lines_of(store, "bob", holdings_of(played, "bob", 60), "USD", limit=10)
     assert (before[0], before[-1]) == (after[0], after[-1])
     assert {old == new for old, new in zip(before, after, strict=True)} == {True, False}
-    assert all(new.balance and old.balance in (None, new.balance) for old, new in zip(before, after, strict=True))
+    assert all(
+        new["balance"] and old["balance"] in (None, new["balance"]) for old, new in zip(before, after, strict=True)
+    )
 
 
 def test_a_ledger_line_keeps_its_precision_when_the_decimals_of_its_asset_change(tmp_path):
@@ -152,7 +190,7 @@ def test_a_ledger_line_keeps_its_precision_when_the_decimals_of_its_asset_change
     holdings = Holdings(3, [BalanceRecord("a", "X", most, most, most, most)], False)
     with closing(Store(tmp_path / "history.sqlite", is_durable=False)) as store:
         store.add(3, items)
-        assert [line.balance for line in lines_of(store, "a", holdings)] == [(15, 1), (0, 1), most]
+        assert [line["balance"] for line in lines_of(store, "a", holdings)] == ["1.5", "0.0", str(MAX_INTEGER)]
 
 
 # --- Work -------------------------------------------------------------------------------------------------------------

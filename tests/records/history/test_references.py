@@ -22,9 +22,9 @@ from raftbook.records.history.lookups import (
     WaiveHoles,
 )
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.references.buckets import Buckets, entry_of, time_in
+from raftbook.records.history.references.buckets import Buckets
 from raftbook.records.history.references.coverage import Coverage
-from raftbook.records.history.references.note import key_of
+from raftbook.records.history.references.entries import entry_of, key_of, time_in
 from raftbook.records.history.selection import items_of
 from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Answered, Notice, Settings

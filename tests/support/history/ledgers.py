@@ -2,20 +2,19 @@
 
 from collections import Counter
 from contextlib import closing
-from copy import replace
 from random import Random
 
 import msgspec
 import pytest
 
+from raftbook.formats.json.numbers import decimal_text
 from raftbook.records.history import block_table, retention, sections
-from raftbook.records.history.ledger import Holdings, LedgerChange
+from raftbook.records.history.ledger import Holdings
 from raftbook.records.history.lookups import Find, FindLedger, Lines
 from raftbook.records.history.store import Store
 from raftbook.vocabulary.codes import TRADE
 from raftbook.vocabulary.event_bytes import encode_plain, of_kind
 from raftbook.vocabulary.records import AssetRecord
-from raftbook.vocabulary.types import Number
 from tests.records.history.earlier_file import write_earlier_file
 from tests.records.history.money_market import ACCOUNTS, ASSETS
 from tests.records.history.played import Played
@@ -36,31 +35,31 @@ def holdings_of(played: Played, account: str, index: int) -> Holdings:
     return Holdings(index, balances, account in played.exchange.catalog.fee_accounts)
 
 
-def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[LedgerChange]:
+def lines_of(store: Store, account: str, holdings: Holdings, asset=None, limit=10_000, **page) -> list[dict]:
     """From all pages, oldest first. Questions and answers are encoded, as between a node and its history."""
     found, cursor = [], None
     while True:
         question = FindLedger(account, asset, holdings, Find("transfers", limit, cursor=cursor, **page))
         lines = answered(store, msgspec.msgpack.decode(encode_plain(question), type=FindLedger))
-        found += msgspec.msgpack.decode(encode_plain(lines), type=Lines).lines
+        found += map(msgspec.json.decode, msgspec.msgpack.decode(encode_plain(lines), type=Lines).lines)
         if (cursor := lines.cursor) is None:
-            return [replace(line, block=0, position=0) for line in (found[::-1] if page.get("newest_first") else found)]
+            return found[::-1] if page.get("newest_first") else found
 
 
-def true_ledgers(played: Played, path) -> dict[str, list[LedgerChange]]:
+def true_ledgers(played: Played, path) -> dict[str, list[dict]]:
     """The lines of a whole history. After each entry, they add up to the balances of the exchange."""
     with closing(Store(path, is_durable=False, terms=played.terms)) as store:
         store.add(played.index, played.items())
         ledgers = {name: lines_of(store, name, holdings_of(played, name, played.index)) for name in ACCOUNTS}
-    waiting = sorted((line for lines in ledgers.values() for line in lines), key=lambda line: line.log_index)
+    waiting = sorted((line for lines in ledgers.values() for line in lines), key=lambda line: line["log_index"])
     waiting.reverse()
     totals = Counter()
     for index, balances in played.balances.items():
-        while waiting and waiting[-1].log_index == index:
+        while waiting and waiting[-1]["log_index"] == index:
             line = waiting.pop()
-            account, asset, amount = line.change.account, line.change.asset, line.change.amount
-            totals[account, asset] += amount.mantissa
-            assert line.balance == Number(totals[account, asset], ASSETS[asset])
+            account, asset = line["account"], line["asset"]
+            totals[account, asset] += int(line["amount"].replace(".", ""))
+            assert line["balance"] == decimal_text(totals[account, asset], ASSETS[asset])
         assert totals == Counter({(one.account, one.asset): one.balance.mantissa for one in balances})
     return ledgers
 

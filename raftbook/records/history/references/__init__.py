@@ -14,9 +14,9 @@ The index is filled from the history. Retention can make it the only record, so 
 10. The index forgets by the days on which the log has run, so a clock that jumps purges nothing.
 
     coverage.py  which log indexes an index covers, and which holes are waived
+    entries.py   the payments among the history's items, as entries of the index
     buckets.py   the file: a hash table on the disk
     note.py      what the file says about itself
-    payments.py  finds the payments among the history's items
     transfer.py  copies an index, a page at a time
     index.py     fills the file, answers searches, and merges it with another index
 """

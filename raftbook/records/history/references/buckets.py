@@ -4,16 +4,14 @@ The table grows by linear hashing: it splits one bucket at a time. Each row begi
 rest. An older copy of a row would pass that check. So the buckets' checksums are also kept apart, and the head has
 their digest. Damage then cannot pass for a missing entry.
 
-    row 0 on    a bucket: a MessagePack array of entries, with a head of 5 bytes
+    row 0 on    a bucket (entries.py)
     row -1      the head
     row -2 on   the checksums of the buckets, in parts
-    entry       [key (12 bytes), log time, value]
 """
 
 import os
 import sqlite3
 import weakref
-from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from copy import copy
@@ -23,9 +21,18 @@ from typing import Final
 
 import msgspec
 from isal.isal_zlib import crc32
-from msgspec import Raw, Struct
+from msgspec import Struct
 
-KEY_BYTES: Final = 12
+from raftbook.records.history.references.entries import (
+    ENTRIES_AT,
+    bucket_number,
+    bucket_of,
+    entries_in,
+    extended,
+    newest_in,
+    sort_into,
+)
+
 BUCKET_BYTES: Final = 2_000
 """The average size of a bucket, above which one is split."""
 _BUCKETS_PER_STEP: Final = 64
@@ -34,11 +41,6 @@ _BUCKETS_PER_PAGE: Final = 128
 _HEAD_ROW: Final = -1
 _CRC_BYTES: Final = 4
 _PART_BYTES: Final = 2_000
-_ARRAY_32: Final = b"\xdd"
-_ENTRIES_AT: Final = 5
-_KEY: Final = slice(3, 3 + KEY_BYTES)
-_TIME: Final = slice(4 + KEY_BYTES, 12 + KEY_BYTES)
-_UINT_64: Final = b"\xcf"
 _OF_THE_MACHINE: Final = (
     sqlite3.SQLITE_BUSY,
     sqlite3.SQLITE_CANTOPEN,
@@ -50,8 +52,6 @@ _OF_THE_MACHINE: Final = (
     sqlite3.SQLITE_READONLY,
 )
 """The errors that say nothing about the file's content."""
-
-_split: Final = msgspec.msgpack.Decoder(list[Raw]).decode
 
 
 class IndexFailedError(Exception):
@@ -68,19 +68,6 @@ class _Head(Struct, array_like=True):
     note: bytes
     digest: int | None = None
     """The CRC-32 of all buckets' checksums. Release 0.15.0 writes none."""
-
-
-def entry_of(key: bytes, time: int, value: bytes) -> bytes:
-    """Encodes an entry. `value` is MessagePack. The time always takes 8 bytes, so that it has a fixed place."""
-    return b"\x93\xc4\x0c%b%b%b%b" % (key, _UINT_64, time.to_bytes(8), value)
-
-
-def time_in(entry: bytes) -> int:
-    return int.from_bytes(entry[_TIME])
-
-
-def value_in(entry: bytes) -> bytes:
-    return entry[_TIME.stop :]
 
 
 def delete_file(path: Path, endings: Iterable[str] = ("-wal", "-shm", "")) -> None:
@@ -122,7 +109,7 @@ class Buckets:
         else:
             with self._transaction():
                 self._connection.execute("CREATE TABLE buckets (number INTEGER PRIMARY KEY, content)")
-                self._write(0, _joined([]))
+                self._write(0, bucket_of([]))
 
     def _load(self) -> None:
         head = self._head = msgspec.msgpack.decode(self._row(_HEAD_ROW)[_CRC_BYTES:], type=_Head)
@@ -131,7 +118,7 @@ class Buckets:
             size_bytes = 0
             for row in map(self._row, range(head.bucket_count)):
                 self._checksums += row[:_CRC_BYTES]
-                size_bytes += len(row) - _CRC_BYTES - _ENTRIES_AT
+                size_bytes += len(row) - _CRC_BYTES - ENTRIES_AT
             self._unwritten_parts.update(parts)
             is_whole = size_bytes == head.size_bytes
         else:
@@ -168,13 +155,7 @@ class Buckets:
         """Returns the newest entry for each key, or None."""
         with self._explaining(), self._connection:
             self._connection.execute("BEGIN")
-            return [self._newest(key) for key in keys]
-
-    def _newest(self, key: bytes) -> bytes | None:
-        content = self._read(self._number_of(key))
-        if key not in content:
-            return None
-        return max((entry for entry in entries_in(content) if entry[_KEY] == key), key=time_in, default=None)
+            return [newest_in(self._read(bucket_number(key, self._head.bucket_count)), key) for key in keys]
 
     def page(self, first: int) -> tuple[list[bytes], int]:
         """Returns some buckets from the number `first` on, and the number of the next one, or 0 at the end.
@@ -207,10 +188,9 @@ class Buckets:
                 for _ in range(min(missing, _BUCKETS_PER_STEP)):
                     self._split_next()
             yield
-        by_number: dict[int, list[bytes]] = defaultdict(list)
+        by_number: dict[int, list[bytes]] = {}
         for part in batched(entries, 16 * _BUCKETS_PER_STEP, strict=False):
-            for entry in part:
-                by_number[self._number_of(entry[_KEY])].append(entry)
+            sort_into(by_number, part, self._head.bucket_count)
             yield
         for numbers in batched(sorted(by_number), _BUCKETS_PER_STEP, strict=False):
             with self._transaction():
@@ -218,28 +198,17 @@ class Buckets:
                     self._extend(number, by_number[number], keep_from)
             yield
 
-    def _number_of(self, key: bytes) -> int:
-        count = self._head.bucket_count
-        number = int.from_bytes(key) % (1 << count.bit_length())
-        return number if number < count else number - (1 << count.bit_length() - 1)
-
     def _split_next(self) -> None:
         new = self._head.bucket_count
         old = new - (1 << new.bit_length() - 1)
         self._head.bucket_count += 1
         parts: dict[int, list[bytes]] = {old: [], new: []}
-        for entry in entries_in(self._read(old)):
-            parts[self._number_of(entry[_KEY])].append(entry)
+        sort_into(parts, entries_in(self._read(old)), self._head.bucket_count)
         for number, entries in parts.items():
-            self._write(number, _joined(entries))
+            self._write(number, bucket_of(entries))
 
     def _extend(self, number: int, entries: list[bytes], keep_from: int) -> None:
-        content = before = self._read(number)
-        if len(content) > _ENTRIES_AT and time_in(content[_ENTRIES_AT:]) < keep_from:
-            content = _joined(entry for entry in entries_in(content) if time_in(entry) >= keep_from)
-        new = [entry for entry in entries if entry not in content]  # After a crash, some come again.
-        count = int.from_bytes(content[1:_ENTRIES_AT]) + len(new)
-        content = b"".join([_ARRAY_32, count.to_bytes(4), content[_ENTRIES_AT:], *new])
+        content = extended(before := self._read(number), entries, keep_from)
         self._head.size_bytes += len(content) - len(before)
         self._write(number, content)
 
@@ -298,12 +267,3 @@ class Buckets:
 
 def _checksum(number: int, content: bytes) -> bytes:
     return crc32(content, number % 2**32).to_bytes(_CRC_BYTES)
-
-
-def entries_in(content: bytes) -> list[bytes]:
-    return [*map(bytes, _split(content))]
-
-
-def _joined(entries: Iterable[bytes]) -> bytes:
-    kept = [*entries]
-    return b"".join([_ARRAY_32, len(kept).to_bytes(4), *kept])

@@ -24,6 +24,7 @@ from raftbook.records.history.extent import Span
 from raftbook.records.history.lookups import (
     ConfirmReferences,
     ExportReferences,
+    Find,
     FindCoverage,
     FindReferences,
     KnownReference,
@@ -32,16 +33,9 @@ from raftbook.records.history.lookups import (
     ReferenceQuery,
     WaiveHoles,
 )
-from raftbook.records.history.references.buckets import (
-    Buckets,
-    IndexFailedError,
-    UnfitIndexError,
-    delete_file,
-    entry_of,
-    time_in,
-    value_in,
-)
+from raftbook.records.history.references.buckets import Buckets, IndexFailedError, UnfitIndexError, delete_file
 from raftbook.records.history.references.coverage import Coverage, Hole, Waiver, common, outside, parts_of
+from raftbook.records.history.references.entries import add_payments, entry_sizes, key_of, newer, time_in, value_in
 from raftbook.records.history.references.note import (
     KEPT_DAYS,
     Note,
@@ -51,14 +45,12 @@ from raftbook.records.history.references.note import (
     encode_note,
     is_of_earlier_release,
     keep_from,
-    key_of,
     newest_days,
 )
-from raftbook.records.history.references.payments import payments_after
 from raftbook.records.history.references.transfer import Draft, is_contradicted, page_of
 from raftbook.records.history.search.copies import first_place_after
+from raftbook.records.history.search.scan import pieces_for
 from raftbook.records.history.store import Store
-from raftbook.vocabulary.event_bytes import encode_plain
 from raftbook.vocabulary.records import HoldRecord
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER
 
@@ -67,7 +59,7 @@ ENTRIES_PER_BATCH: Final = 100_000
 _MOST_WAITING: Final = 1_000_000
 """While the file cannot be written, so many references wait in memory. Retention then makes a hole of later ones."""
 _FILE_BYTES_PER_ENTRY: Final = 60
-_PAYMENTS_PER_STEP: Final = 500
+_PAYMENTS_PER_STEP: Final = 1_000
 _decode_value: Final = msgspec.msgpack.Decoder(int | HoldRecord).decode
 
 
@@ -213,7 +205,7 @@ class ReferenceIndex:
         for salt in {self._stored.salt, *(other.salt for other in self._stored.other_salts)}:
             keys = [key_of(salt, *name) for name in question.names]
             for more in (map(self._waiting.get, keys), self._file.newest(keys)):
-                entries = [*map(_newer, entries, more, strict=True)]
+                entries = [*map(newer, entries, more, strict=True)]
         found = [KnownReference(time_in(one), _decode_value(value_in(one))) if one else None for one in entries]
         return KnownReferences(searched_index, bool(missing), found)
 
@@ -285,8 +277,7 @@ class ReferenceIndex:
 
     def unwritten_bytes(self) -> int:
         """About the disk space that the next batch needs."""
-        unread = payments_after(self.store.reader(), self._coverage.through, self._keep_from())
-        sizes = (len(entry_of(bytes(12), 0, encode_plain(one.value))) for one in islice(unread, ENTRIES_PER_BATCH))
+        sizes = islice(entry_sizes(self._blocks_after(self._coverage.through)), ENTRIES_PER_BATCH)
         return (sum(map(len, self._waiting.values())) + sum(sizes)) * 3 // 2
 
     def _next_span(self) -> Span | None:
@@ -298,23 +289,19 @@ class ReferenceIndex:
         return Span(max(part.after, coverage.through), part.up_to) if coverage.through < part.up_to else None
 
     def _read(self, span: Span) -> None:
-        through, salt = span.up_to, self._stored.salt
-        for count, payment in enumerate(payments_after(self.store.reader(), span.after, self._keep_from()), 1):
-            if payment.log_index > through:
-                break
-            if count >= _PAYMENTS_PER_STEP:
-                through = payment.log_index
-            self._add(key_of(salt, payment.account, payment.reference), payment.time, payment.value)
-            self._paid_index = max(self._paid_index, payment.log_index)
+        blocks = self._blocks_after(span.after)
+        through, paid_index = add_payments(self._waiting, blocks, self._stored.salt, *span, _PAYMENTS_PER_STEP)
+        self._paid_index = max(self._paid_index, paid_index)
         has_new_hole = span.after > self._coverage.through
         self._coverage = self._coverage.with_read(Span(span.after, through))
         if has_new_hole:
             following = first_place_after(self.store.reader(), span.after)
             self._coverage = self._dated(self._coverage, span.after, following.timestamp if following else MAX_INTEGER)
 
-    def _add(self, key: bytes, time: int, value: int | HoldRecord) -> None:
-        entry = entry_of(key, time, encode_plain(value))
-        self._waiting[key] = _newer(entry, self._waiting.get(key)) or entry
+    def _blocks_after(self, log_index: int) -> Iterator[list[bytes]]:
+        """Yields the items of the blocks that have payments after this log index, unless they are too old."""
+        question = Find("transfers", 0, from_time=self._keep_from(), cursor=(log_index + 1, 0))
+        return pieces_for(self.store.reader(), question)
 
     def _dated(self, coverage: Coverage, up_to: int, time: int) -> Coverage:
         """Notes that no payment up to this log index is later than `time`, and what retention knows of the holes."""
@@ -387,11 +374,11 @@ class ReferenceIndex:
                 others += own.other_salts
                 for buckets in self._file.pages():
                     yield from draft.adding(buckets)
-                newer = max(own, theirs, key=lambda note: note.witness)
+                latest = max(own, theirs, key=lambda note: note.witness)
             else:  # The history still has all that only this index has, so it is read again with the other salt.
-                coverage, newer = coverage.with_holes(part.span for part in only_here), theirs
+                coverage, latest = coverage.with_holes(part.span for part in only_here), theirs
             merged = theirs.coverage.merged(coverage)
-            draft.finish(Note(theirs.salt, merged, newer.witness, newer.proof, days, others))
+            draft.finish(Note(theirs.salt, merged, latest.witness, latest.proof, days, others))
             self._replace_file(draft.path)
         finally:
             self.is_merging = False
@@ -407,7 +394,3 @@ class ReferenceIndex:
             sync_names(self._path.parent)
         finally:
             self._open()
-
-
-def _newer(one: bytes | None, other: bytes | None) -> bytes | None:
-    return other if one is None or (other is not None and time_in(other) > time_in(one)) else one

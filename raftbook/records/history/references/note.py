@@ -1,7 +1,6 @@
 """What a file of references says about itself. Pure."""
 
 from collections.abc import Iterable
-from hashlib import blake2b
 from typing import Final, NamedTuple
 
 import msgspec
@@ -10,7 +9,6 @@ from msgspec import Struct
 from raftbook.records.history.extent import Span
 from raftbook.records.history.items import LogPosition
 from raftbook.records.history.proofs import Proof
-from raftbook.records.history.references.buckets import KEY_BYTES
 from raftbook.records.history.references.coverage import Coverage, Hole, Waiver
 from raftbook.vocabulary.types import DAY_NS, MAX_INTEGER, TRANSFERS_KEPT_NS
 
@@ -38,10 +36,6 @@ class Note(Struct, frozen=True, array_like=True):
     proof: Proof | None = None
     days: tuple[int, ...] = ()
     other_salts: tuple[OtherSalt, ...] = ()
-
-
-def key_of(salt: bytes, account: str, reference: str) -> bytes:
-    return blake2b(f"{account} {reference}".encode(), digest_size=KEY_BYTES, salt=salt).digest()
 
 
 def newest_days(*days: int) -> tuple[int, ...]:

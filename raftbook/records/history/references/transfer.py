@@ -10,13 +10,8 @@ from msgspec.structs import replace
 
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.lookups import ReferencePage
-from raftbook.records.history.references.buckets import (
-    Buckets,
-    IndexFailedError,
-    UnfitIndexError,
-    delete_file,
-    entries_in,
-)
+from raftbook.records.history.references.buckets import Buckets, IndexFailedError, UnfitIndexError, delete_file
+from raftbook.records.history.references.entries import entries_in
 from raftbook.records.history.references.note import Note, decode_note, encode_note
 from raftbook.records.history.search.copies import first_place_in
 

@@ -12,7 +12,6 @@ import msgspec
 
 from raftbook.formats.json import decimal_text, dumps
 from raftbook.records.history.blocks import read_block, read_fresh, rows_from
-from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import place_of
 from raftbook.records.history.lookups import Balances, Find, FindBalances
 from raftbook.records.history.money.sums import Sums
@@ -80,12 +79,11 @@ def _blocks_in(reader: Reader, question: FindBalances, within: HistoryBlocks) ->
             lambda number: number <= within.last, (row[0] for row in rows_from(connection, within.first))
         )
     else:
-        if reader.has_large_blocks:
-            yield from large_blocks_with(connection, None if question.has_fee_account else accounts, within)
         own = Wanted(accounts, None, (SETTLED, TRANSFERS, ADJUSTED, PAYOUTS))
         wanted = (own, ALL_FEES) if question.has_fee_account else (own,)
         found = heapq.merge(*(blocks_with(connection, reader.newest, one, within) for one in wanted))
-        yield from (number for number, _ in groupby(found))
+        names = None if question.has_fee_account else accounts
+        yield from reader.with_large_blocks((number for number, _ in groupby(found)), names, within)
     if within.last == FRESH:
         yield FRESH
 

@@ -7,7 +7,6 @@ from operator import attrgetter
 from typing import Final
 
 from raftbook.records.history.blocks import block_of_order, next_first_order, read_block, read_fresh
-from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import ACCEPTED, MARK_BEGINS, Head, head_of
 from raftbook.records.history.lookups import (
     Acceptances,
@@ -118,9 +117,9 @@ def find_ends(reader: Reader, question: FindEnds) -> Steps[Page]:
             for number in islice(blocks_of_order(connection, reader.newest, order_id, accepted_in, within), 1):
                 look_at(read_block(connection, number, parts))
             yield
-    if reader.has_large_blocks and (rest := wanted - ends.keys()):
+    if rest := wanted - ends.keys():
         within = HistoryBlocks(block_of_order(connection, min(rest)), MAX_INTEGER)
-        for number in large_blocks_with(connection, of_account.accounts, within):
+        for number in reader.with_large_blocks((), of_account.accounts, within):
             look_at(read_block(connection, number, parts))
             if len(ends) == len(wanted):
                 break

@@ -6,11 +6,11 @@ from sqlite3 import Connection
 from typing import Final
 
 from raftbook.records.history.blocks import block_at, block_of_order, read_block, read_fresh
-from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.items import place_of
 from raftbook.records.history.lookups import Find
 from raftbook.records.history.postings import (
     ANYBODY,
+    ENDED_HOLDS,
     LISTS,
     PAYOUTS,
     SETTLED,
@@ -66,7 +66,7 @@ def block_range(connection: Connection, question: Find) -> HistoryBlocks:
 def _wanted(question: Find) -> Wanted:
     names = (ANYBODY,) if question.accounts is None else question.accounts
     if question.what in ("transfers", "holds", "payment"):
-        return Wanted(names, None, (TRANSFERS,))
+        return Wanted(names, None, (TRANSFERS,), ENDED_HOLDS if question.what == "holds" else "")
     classes = {"lists": [LISTS], "settlements": [PAYOUTS]}.get(question.what, [TRADES, SETTLED])
     if question.what == "orders":
         statuses = _ENDED if question.statuses is None else question.statuses
@@ -78,15 +78,12 @@ def _wanted(question: Find) -> Wanted:
 def _block_numbers(reader: Reader, question: Find, within: HistoryBlocks) -> Iterator[int]:
     connection = reader.connection
     if question.order_id is None:
-        small = blocks_with(connection, reader.newest, _wanted(question), within)
+        numbers = blocks_with(connection, reader.newest, _wanted(question), within)
     else:
         accepted_in = block_of_order(connection, question.order_id)
         within = within._replace(first=max(within.first, accepted_in))
-        small = blocks_of_order(connection, reader.newest, question.order_id, accepted_in, within)
-    if not reader.has_large_blocks:
-        return small
-    large = large_blocks_with(connection, _names(question), within)
-    return chain(small, large) if within.newest_first else chain(large, small)
+        numbers = blocks_of_order(connection, reader.newest, question.order_id, accepted_in, within)
+    return reader.with_large_blocks(numbers, _names(question), within)
 
 
 def pieces_for(reader: Reader, question: Find) -> Iterator[list[bytes]]:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from raftbook.records.history.items import LogPosition, decode_fill_correction, decode_transfer, place_of
-from raftbook.records.history.ledger import lines_in
+from raftbook.records.history.ledger_lines import lines_in, rows_of
 from raftbook.records.history.lookups import Find, FindStretch, FoundItem, Stretch
 from raftbook.records.history.search.copies import first_place_after, page_of_items
 from raftbook.records.history.search.filters import FILTERS
@@ -12,7 +12,8 @@ from raftbook.records.history.search.scan import Steps
 from raftbook.records.history.store import Reader
 from raftbook.vocabulary.codes import FILL_CORRECTED, HOLD_CHANGED, TRADE, TRANSFERRED
 from raftbook.vocabulary.event_bytes import kind_of, of_kind
-from raftbook.vocabulary.types import MOST_LEGS
+from raftbook.vocabulary.events import MovementEvent
+from raftbook.vocabulary.types import MOST_LEGS, Cause
 
 _KINDS: Final = ("trades", "fills", "orders", "transfers", "holds", "settlements")
 _MAX_ENDS_PER_TRADE: Final = 2
@@ -54,7 +55,10 @@ def find_stretch(reader: Reader, question: FindStretch) -> Steps[Stretch]:
     until = None if cursor[0] > question.up_to else last.timestamp
     fills = map(decode_fill_correction, of_kind(items, FILL_CORRECTED))
     corrected = sorted({fill.trade_id for fill in fills if accounts is None or fill.account in accounts})
-    return Stretch(cursor, first_place_after(reader, last.log_index - 1), found, lines, until, None, corrected)
+    moved = (line.event for line in lines if type(line.event) is MovementEvent)
+    symbols = [one.symbol or "" for one in moved if one.cause is Cause.SETTLEMENT_CORRECTION]
+    place = first_place_after(reader, last.log_index - 1)
+    return Stretch(cursor, place, found, rows_of(lines, []), until, None, corrected, symbols)
 
 
 def _without_begun_list(items: list[bytes], through: int) -> list[bytes]:

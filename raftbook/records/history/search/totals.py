@@ -1,11 +1,9 @@
 """Finds the total fees and net transfers of the whole log, including the entries that retention has removed."""
 
 from collections.abc import Callable
-from itertools import chain
 from typing import Final
 
 from raftbook.records.history.blocks import read_block, read_fresh
-from raftbook.records.history.conversion import large_blocks_with
 from raftbook.records.history.folding import ALL_TRANSFERS, add_transfers, is_folded
 from raftbook.records.history.items import place_of
 from raftbook.records.history.lookups import Find, FindNetDeposits, Totals
@@ -61,8 +59,8 @@ def _total(
         else:
             rest.append(section.blocks)
         yield
-    small = (number for blocks in rest for number in blocks_with(connection, reader.newest, wanted, blocks))
-    for number in chain(large_blocks_with(connection, None, within), small):
+    numbers = (number for blocks in rest for number in blocks_with(connection, reader.newest, wanted, blocks))
+    for number in reader.with_large_blocks(numbers, None, within):
         add(sums, read_block(connection, number))
         yield
     return sums

@@ -2,7 +2,8 @@
 
 import heapq
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from itertools import batched
+from functools import partial
+from itertools import batched, chain
 from typing import Final
 
 from msgspec import Raw
@@ -14,7 +15,7 @@ from raftbook.formats.json.documents import AccountValue
 from raftbook.formats.json.numbers import price_text
 from raftbook.formats.json.report_text import record_text
 from raftbook.queries import State
-from raftbook.queries.accounts import FeeRates, account_of, active_accounts, balances_of, fees_of, has_own_fees
+from raftbook.queries.accounts import FeeRates, account_of, active_accounts, fees_of, has_own_fees
 from raftbook.queries.listings import chosen_symbols, live_contracts
 from raftbook.queries.venue import assets_of, fee_accounts_of, instruments_of, quote_assets_of
 from raftbook.queries.worth import Medians, Prices, Worth, account_worth, assets_of_account, held_by, priced_symbols
@@ -23,15 +24,15 @@ from raftbook.serving.api.http.answers import FeeAccount
 from raftbook.serving.api.http.deposits import Deposits
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, Reading, read_endpoint
 from raftbook.serving.api.http.listings import FILTERS, filters_of, reader_of, size_of
+from raftbook.serving.api.http.rows import balance_texts
 from raftbook.serving.api.reading.query import ACCOUNT, ASSET, Query, settle_read
 from raftbook.serving.server.formats.long_lists import Parts
 from raftbook.serving.server.formats.problems import malformed
-from raftbook.serving.server.formats.slices import PART, SMALL_READING, Items
+from raftbook.serving.server.formats.slices import LARGEST_COPY, PART, SMALL_READING, Items
 from raftbook.serving.service.http_callers import caller_of
 from raftbook.serving.service.on_node import NodeExchangeService
 from raftbook.serving.service.report_warnings import KnownAccounts
 from raftbook.serving.service.wrong_names import meant_by
-from raftbook.vocabulary.records import AssetRecord, BalanceRecord
 from raftbook.vocabulary.types import FEE_DECIMALS
 
 SLICE_ACCOUNTS: Final = 100
@@ -52,7 +53,7 @@ class AccountHandlers(Handlers):
     async def list_assets(self, _: Request, query: Query) -> HttpAnswer:
         """All assets, in the order in which they were added."""
         log_index = await settle_read(self._service, query)
-        return HttpAnswer([_text(asset) for asset in assets_of(self._reads.state).values()], log_index)
+        return HttpAnswer([Raw(record_text(asset, {})) for asset in assets_of(self._reads.state).values()], log_index)
 
     @read_endpoint("/v1/balances", list[documents.Balance], query=(ACCOUNT, ASSET), tag=_TAG)
     async def list_balances(self, request: Request, query: Query) -> HttpAnswer | Reading:
@@ -64,7 +65,7 @@ class AccountHandlers(Handlers):
         await settle_read(self._service, query)
         if accounts is not None:
             state = self._reads.state
-            return HttpAnswer([text for account in accounts for text in _texts(state, account, asset)], state.index)
+            return HttpAnswer([text for one in accounts for text in balance_texts(asset, state, one)], state.index)
 
         async def read() -> HttpAnswer:
             index, texts = await balances_of_all(lambda: self._reads.feed, asset, self._service.slices.yield_now)
@@ -129,7 +130,7 @@ class AccountHandlers(Handlers):
             total, balances, positions = account_worth(state, account, prices)
             held = held_by(state, account, live_contracts(state), at_cost=settled)
             omits_contracts = settled and held != held_by(state, account, live_contracts(state))
-            profit = prices.profit(held, net_deposits or {})
+            profit = prices.profit(prices.amounts(held), net_deposits or {})
             note = (
                 "The profit compares with keeping the deposits."
                 + " Questions count only once they are settled." * omits_contracts
@@ -229,13 +230,13 @@ async def balances_of_all(
     feed: Callable[[], Feed], asset: str | None, yield_now: Callable[[], Awaitable[None]]
 ) -> tuple[int, list[Raw]]:
     """Returns a log index, and the balances of all accounts at that index, sorted by account and asset."""
-    index, found = await of_all_accounts(feed, lambda state, account: _texts(state, account, asset), yield_now)
-    runs, texts = [], []
-    for batch in batched(found, PART, strict=False):  # Sorting 100,000 names at once would block the loop for 40 ms.
+    index, found = await of_all_accounts(feed, partial(balance_texts, asset), yield_now)
+    runs, texts = [], list[Raw]()
+    for batch in batched(found, LARGEST_COPY, strict=False):  # Sorting 100,000 names would block the loop for 40 ms.
         runs.append(sorted(batch))
         await yield_now()
     for batch in batched(heapq.merge(*runs), PART, strict=False):
-        texts += [text for account in batch for text in found[account]]
+        texts += chain.from_iterable(map(found.__getitem__, batch))
         await yield_now()
     return index, texts
 
@@ -279,11 +280,3 @@ def _fees_document(symbol: str, fees: tuple[FeeRates | None, bool]) -> Json | No
         return None
     maker, taker = (decimal_text(rate, FEE_DECIMALS) for rate in rates)
     return {"symbol": symbol, "maker_fee": maker, "taker_fee": taker, **({"own": True} if is_own else {})}
-
-
-def _texts(state: State, account: str, asset: str | None) -> list[Raw]:
-    return [_text(balance) for balance in balances_of(state, account, asset)]
-
-
-def _text(record: AssetRecord | BalanceRecord) -> Raw:
-    return Raw(record_text(record, {}))

@@ -9,7 +9,7 @@ from starlette.requests import Request
 
 from raftbook.basics.references import stored_reference
 from raftbook.errors import ProblemError
-from raftbook.formats.json import Json, decimal_text, documents, record_to_json, trade_to_json
+from raftbook.formats.json import Json, documents, record_to_json, trade_to_json
 from raftbook.formats.json.answers import PositionSettled, TransferDone
 from raftbook.formats.json.numbers import number_text, price_text
 from raftbook.formats.json.report_text import event_text, order_text
@@ -18,10 +18,7 @@ from raftbook.queries.venue import feature_level_of, instruments_of
 from raftbook.records.feed.accounts import without_others
 from raftbook.records.history.extent import Extent, Span
 from raftbook.records.history.items import LogPosition, decode_hold, decode_payout, ended_order_of, trade_id_of
-from raftbook.records.history.ledger import LedgerChange
 from raftbook.records.history.lookups import (
-    CLOSES,
-    TAKER,
     Acts,
     Checksum,
     Find,
@@ -34,10 +31,10 @@ from raftbook.records.history.lookups import (
     Page,
     Stretch,
 )
-from raftbook.records.history.money.movements import fee_of
 from raftbook.serving.api.http import answers
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.http.problem_codes import OTHER_HISTORY
+from raftbook.serving.api.http.rows import fill_text
 from raftbook.serving.api.reading.query import (
     ACCOUNT,
     ASSET,
@@ -59,7 +56,7 @@ from raftbook.serving.service.reads import Reads
 from raftbook.vocabulary.event_bytes import decode_trade, encode_plain
 from raftbook.vocabulary.events import Trade
 from raftbook.vocabulary.fields import pattern_of
-from raftbook.vocabulary.types import LONG_REFERENCE_PATTERN, MAX_INTEGER, Cause, Side
+from raftbook.vocabulary.types import LONG_REFERENCE_PATTERN, MAX_INTEGER
 
 CURSOR_HEADER: Final = "Raftbook-Next-Cursor"
 COMPLETE_HEADER: Final = "Raftbook-Complete-From"
@@ -174,39 +171,6 @@ def headers_of(page: Page | Lines | Acts) -> dict[str, str]:
     return headers
 
 
-def _ledger_line(line: LedgerChange) -> Json:
-    change = line.change
-    json: Json = {
-        "log_index": line.log_index,
-        "timestamp": line.timestamp,
-        "account": change.account,
-        "asset": change.asset,
-        "amount": number_text(change.amount),
-        "balance": None if line.balance is None else number_text(line.balance),
-        "cause": change.cause,
-    }
-    for name, value in (
-        ("trade_id", line.trade_id),
-        ("symbol", line.symbol),
-        ("order_id", change.order_id),
-        ("reference", line.reference),
-        ("owner", line.owner),
-        ("hold_reference", line.hold_reference),
-        ("other_account", change.other_account),
-    ):
-        if value is not None:
-            json[name] = value
-    if (moved := line.movement) is not None:
-        dividend_asset = moved.dividend_asset if moved.cause is Cause.DIVIDEND else None
-        more = {
-            "adjustment_id": moved.adjustment_id,
-            "explanation": moved.explanation,
-            "dividend_asset": dividend_asset,
-        }
-        json |= {name: value for name, value in more.items() if value is not None}
-    return json
-
-
 def _event_document(answer: FoundItem) -> Raw:
     return Raw(event_text(answer.item, {}))
 
@@ -232,9 +196,9 @@ def _settlement_document(answer: FoundItem, reads: Reads) -> Raw:
 
 def _corrections_of(stretch: Stretch, reads: Reads, *, wants_all: bool) -> Json:
     """Returns the corrected trades and prices that a client must apply to the rows it has already copied."""
-    moved = (line.movement for line in stretch.lines if line.movement is not None)
-    symbols = [one.symbol or "" for one in moved if one.cause is Cause.SETTLEMENT_CORRECTION]
-    trades, symbols = all_corrected(reads.state) if wants_all else (stretch.corrected_trades, symbols)
+    trades, symbols = stretch.corrected_trades, stretch.corrected_symbols
+    if wants_all:
+        trades, symbols = all_corrected(reads.state)
     prices = {symbol: text for symbol in dict.fromkeys(symbols) if (text := _result_text(reads, symbol)) is not None}
     return {name: found for name, found in (("corrected_trades", trades), ("corrected_prices", prices)) if found}
 
@@ -251,7 +215,7 @@ class HistoryHandlers(Handlers):
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
         return await answer_from_history(
-            self._service, query, "fills", partial(fill_document, reads=self._reads), accounts=accounts
+            self._service, query, "fills", partial(fill_text, self._reads), accounts=accounts
         )
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
@@ -316,7 +280,7 @@ class HistoryHandlers(Handlers):
         account, asset = accounts[0], query["asset"]
         question = FindLedger(account, asset, holdings_of(self._reads, account, asset), paging)
         page = await self._reads.history.ask(question, Lines, timeout_s=query["wait_s"])
-        return HttpAnswer(Items(page.lines, _ledger_line), log_index, headers=headers_of(page))
+        return HttpAnswer(Items(page.lines, Raw), log_index, headers=headers_of(page))
 
     @read_endpoint("/v1/history/rows", answers.HistoryRows, query=(_ROWS_CURSOR,), problems=OTHER_HISTORY, tag=_TAG)
     async def list_rows(self, request: Request, query: Query) -> HttpAnswer:
@@ -341,7 +305,7 @@ class HistoryHandlers(Handlers):
             raise _other_history()
         writers: dict[str, Callable[[FoundItem], object]] = {
             "trades": lambda answer: trade_document(self._with_fee_assets(answer.item), reads, caller),
-            "fills": partial(fill_document, reads=reads),
+            "fills": partial(fill_text, reads),
             "orders": partial(ended_order_document, reads=reads),
             "transfers": _event_document,
             "holds": hold_document,
@@ -353,7 +317,7 @@ class HistoryHandlers(Handlers):
             "feature_level": feature_level_of(reads.state),
             **{name: value for name, value in given.items() if value is not None},
             **{what: Items(stretch.found.get(what, []), write) for what, write in writers.items()},
-            "ledger": Items(stretch.lines, _ledger_line),
+            "ledger": Items(stretch.lines, Raw),
             **_corrections_of(stretch, reads, wants_all=query["cursor"] is None or stretch.resumes_at is not None),
         }
         return HttpAnswer(document, log_index)
@@ -395,38 +359,6 @@ def _other_history() -> ProblemError:
         "keep the old copy, which alone has the lost rows, and begin a new copy without a cursor"
     )
     return ProblemError(409, "other_history", detail)
-
-
-def fill_document(answer: FoundItem, reads: Reads) -> Json:
-    """Returns one side of a trade, as the owner of the order sees it."""
-    trade, is_taker = decode_trade(answer.item), bool(answer.note & TAKER)
-    instrument = instruments_of(reads.state)[trade.symbol]
-    json: Json = {
-        "trade_id": trade.trade_id,
-        "log_index": trade.log_index,
-        "timestamp": trade.timestamp,
-        "symbol": trade.symbol,
-        "account": trade.taker_account if is_taker else trade.maker_account,
-        "order_id": trade.taker_order_id if is_taker else trade.maker_order_id,
-        "client_order_id": trade.taker_client_order_id if is_taker else trade.maker_client_order_id,
-        "side": "buy" if (trade.taker_side is Side.BUY) == is_taker else "sell",
-        "price": price_text(trade.price, instrument),
-        "quantity": decimal_text(trade.quantity, instrument.quantity_decimals),
-        "liquidity": "taker" if is_taker else "maker",
-    }
-    if (fee := fee_of(trade, instrument, is_taker=is_taker)) is not None:
-        json["fee"], json["fee_asset"] = number_text(fee[0]), fee[1]
-    if trade.auction:
-        json["auction"] = True
-    if answer.note & CLOSES:
-        json["closes_order"] = True
-    if (closed := trade.taker_closed_quantity if is_taker else trade.maker_closed_quantity) is not None:
-        json["closed_quantity"] = decimal_text(closed, instrument.quantity_decimals)
-    if is_corrected(reads.state, trade.trade_id):
-        json["corrected"] = True
-    if was_refunded(reads.state, trade.symbol):
-        json["refunded"] = True
-    return json
 
 
 def ended_order_document(answer: FoundItem, reads: Reads) -> Raw:

@@ -17,8 +17,8 @@ from raftbook.queries.venue import progress_of
 from raftbook.records.history.extent import Extent
 from raftbook.records.history.items import place_of, trade_id_of
 from raftbook.records.history.lookups import Find, FindExtent, Page
-from raftbook.serving.api.http import problem_codes
-from raftbook.serving.api.http.history import OF_ACCOUNT, fill_document
+from raftbook.serving.api.http import problem_codes, rows
+from raftbook.serving.api.http.history import OF_ACCOUNT
 from raftbook.serving.api.reading.query import Query, integer_parameter, time_parameter
 from raftbook.serving.api.signed.notes import SigningHandlers, signed_endpoint
 from raftbook.serving.api.venue.past_balances import find_past_balances, wait_for_log_time
@@ -65,7 +65,7 @@ class ReceiptHandlers(SigningHandlers):
         if found and extent.lacks(place_of(found[0].item).log_index):
             # The history has the trade, but is incomplete at its log index. So the order's outcome may be missing.
             raise NotHeldError(_LACKING)
-        fills = [fill_document(one, self._reads) for one in found]
+        fills = [msgspec.json.decode(rows.fill_text(self._reads, one)) for one in found]
         if not fills and page.complete_from and trade_id <= progress_of(self._reads.state).last_trade_id:
             raise NotHeldError(f"{account} has no fill in trade {trade_id}, or {_LACKING}")
         if not fills:
@@ -83,8 +83,8 @@ class ReceiptHandlers(SigningHandlers):
         voters = await self.settle(query)
         before = query["before"] if "before" in query else self._reads.log_time_now + 1
         await wait_for_log_time(self._service, before, wait_s)
-        rows = await find_past_balances(self._service, (account,), None, before, wait_s)
-        if rows is None:
+        found = await find_past_balances(self._service, (account,), None, before, wait_s)
+        if found is None:
             raise NotHeldError(_LACKING)
-        texts = {one["asset"]: one["balance"] for one in map(msgspec.json.decode, rows)}
+        texts = {one["asset"]: one["balance"] for one in map(msgspec.json.decode, found)}
         return self.sign(balance_text(voters.cluster_id, account, before, texts))

@@ -24,12 +24,12 @@ from raftbook.serving.api.http.history import (
     OWNER,
     REFERENCE,
     TO_TIME,
-    fill_document,
     headers_of,
     of_payment,
     page_question,
     settle_page,
 )
+from raftbook.serving.api.http.rows import fill_text
 from raftbook.serving.api.reading.query import Query, integer_parameter
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
@@ -80,7 +80,7 @@ class ActHandlers(Handlers):
             if act.action == "order" and act.order_id in orders:
                 json["order"] = Raw(order_text(orders[act.order_id], instruments_of(self._reads.state)))
             if act.action in ("order", "replace"):
-                json["fills"] = [fill_document(fill, self._reads) for fill in act.fills]
+                json["fills"] = [fill_text(self._reads, fill) for fill in act.fills]
             return json
 
         return HttpAnswer(Items(found.acts, write), log_index, headers=headers_of(found))
