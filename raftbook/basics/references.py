@@ -8,7 +8,7 @@ from uuid import UUID
 
 def id_text(value: Any) -> Any:
     """Returns an integer or a UUID as text. A boolean or a float stays one, and is refused later."""
-    if isinstance(value, UUID):
+    if type(value) is int or isinstance(value, UUID):
         return str(value)
     if isinstance(value, bool) or not isinstance(value, Real):
         return value

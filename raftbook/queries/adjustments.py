@@ -60,7 +60,7 @@ def symbol_of_trade(state: State, command: CorrectTrade) -> str | None:
 
 def warning_of_dividends(state: State, subject: Command | AdjustmentRecord) -> str | None:
     """Warns of dividends that were paid on a trade's assets between the trade and its bust. O(log dividends)."""
-    if not isinstance(subject, CorrectTrade | AdjustmentRecord):
+    if not isinstance(subject, (CorrectTrade, AdjustmentRecord)):
         return None
     exchange = state.exchange
     correction = exchange.adjustments.of_trade(subject.trade_id or 0)

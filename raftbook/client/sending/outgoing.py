@@ -31,7 +31,7 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
         return {**document, "not_after": own} if is_raw else document
     given = value_of_field(document.get("valid_for_s"))
     life_s = LIFETIME_S if given is None else given
-    if isinstance(life_s, bool) or not isinstance(life_s, int | float) or not 0 < life_s <= MAX_VALID_FOR_S:
+    if isinstance(life_s, bool) or not isinstance(life_s, (int, float)) or not 0 < life_s <= MAX_VALID_FOR_S:
         return document
     sent = {**document, "not_after": now_ns + int(life_s * 1e9)}
     sent.pop("valid_for_s", None)

@@ -257,7 +257,7 @@ class ReportWarnings:
                 warnings.append(f"the offsets are not those of {command.time_zone}; enter the schedule without them")
         if isinstance(command, _ABOUT_AN_ACCOUNT) and command.account is not None:
             warnings.append(accounts.warning(command.account))
-        if isinstance(command, AddInstrument | SetFees):
+        if isinstance(command, (AddInstrument, SetFees)):
             warnings.append(self._of_fees(command.symbol, getattr(command, "account", None)))
         return "\n".join(filter(None, warnings)) or None
 
