@@ -56,7 +56,12 @@ def draw_beginning(random):
     )
     names = [f"n{number + 1}" for number in range(shape.machines)]
     actions = [("round",)] * choice((0, 1, 1, 1, 1, 1)) or [("connect",)]
-    actions += [("back_up", choice(names[:founders])), ("copy", "all"), ("submit", "leader", choice((1, 4))), ("flow",)]
+    actions += [
+        ("back_up", choice(names[:founders])),
+        ("copy", "all"),
+        ("submit", "leader", choice((1, 4, 4))),
+        ("flow",),
+    ]
     is_absent = random.random() < 0.5
     if is_absent:
         actions.append(("hold", choice(("leader", "all", "all")), victim := choice(names[:founders])))
@@ -177,7 +182,7 @@ def draw_actions(random, machines, count, stress, victim):
 
 
 def draw_twist(random, machines, victim):
-    """The first actions after a situation: nothing, a crash, a new link, or links that are late for a moment."""
+    """The first actions after a situation: nothing, a crash, a restore, a new link, or links that are late."""
     choice = random.choice
     link = random.sample(
         [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
@@ -186,8 +191,11 @@ def draw_twist(random, machines, victim):
     late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",), ("flow",)]
     mute = [("release_all",), ("connect",), ("beat",), ("hold", victim, "all"), ("flow", ALL, random.randrange(99))]
     mute += [("release_all",), ("round",)]
+    restore = [("restore", (1 << machines) - 1 - (1 << int(victim[1:]) - 1)), ("connect",), ("flow",)]
     some = ("flow", random.randrange(1, 16), random.randrange(99))
-    return choice(([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late], mute))
+    return choice(
+        ([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late], mute, restore)
+    )
 
 
 def situations(node):

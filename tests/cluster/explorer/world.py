@@ -638,6 +638,9 @@ class World:
             if self._can_work(fewer := [one for one in core if one is not node]):
                 core = fewer
         for node in core:
+            if self.shape.level == 1 and node.config != (right := configuration(node.node_id, self.founders)):
+                node.config = right  # At level 1, a node reaches only the nodes of its file.
+                self.crash(node)
             self.start(node)
         if not self._can_work(core):
             return
@@ -684,7 +687,8 @@ class World:
         wanted = tuple(sorted(name for name in table if table[name].is_voter)) or self.founders
         if any(node.raft.voters != wanted or (node.node_id in wanted and not node.raft.is_trusted) for node in members):
             return "the voters are not those of the table"
-        removed = [name for name in self.leader.connected if name in table and name not in names]
+        reached = [name for name in self.leader.connected if self.leader.node_id in self.nodes[name].connected]
+        removed = [name for name in reached if name in table and name not in names]
         return f"the removed node {removed[0]} still runs" if removed else ""
 
 
