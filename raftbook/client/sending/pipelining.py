@@ -72,7 +72,11 @@ class Pipeline:
         on_report: Callable[[Report], None],
         own: OwnAccount,
         fill: Fill,
+        *,
+        keeps_batch: bool = False,
     ) -> None:
+        self._keeps_batch = keeps_batch
+        """Whether the caller has chosen the size. A default size shrinks at the first command that may be long."""
         self._submitting, self._planner, self._sender, self._window = submitting, planner, planner.sender, window
         self._on_report, self._own, self._fill = on_report, own, fill
         self.taken = 0
@@ -148,7 +152,7 @@ class Pipeline:
         document, settings = as_document(given), self._planner.settings
         if self._own.must_wait([document]):
             await retried(partial(self._fill, [document]), settings.wait_s)
-        if document.get("op") not in _SHORT and settings.batch > USUAL_BATCH:
+        if document.get("op") not in _SHORT and settings.batch > USUAL_BATCH and not self._keeps_batch:
             self._planner.settings = replace(settings, batch=USUAL_BATCH)
         command = Outgoing(self._own.filled(document))
         while self.room <= 0 or self.has_failed:

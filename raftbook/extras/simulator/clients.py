@@ -66,7 +66,7 @@ _USES: Final = {
 WAIT_S: Final = 6.0
 TIMEOUT_S: Final = 1.5
 MODES: Final = (*(Mode.CALL, Mode.PIPELINE, Mode.SESSION) * 3, Mode.ONCE)
-"""The ways in which a client sends commands; None means a session. Repeated entries are drawn more often."""
+"""The ways in which a client sends commands. Repeated entries are drawn more often."""
 FAULT_SHARES: Final = (0.0, 0.02, 0.1)
 UNSTAMPED_SHARE: Final = 0.2
 """The share of clients that never add deduplication stamps to their commands."""

@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.member.proposer import Proposer
+from raftbook.cluster.replication.network.messages import AppendEntries
+from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.extras.simulator.accident_checks import AccidentChecks
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
 from raftbook.extras.simulator.world.invariants import Invariants
@@ -76,6 +78,46 @@ def test_a_founder_whose_new_cluster_broke_off_elects_no_node_of_the_old_one():
         n5.start()
         cluster.run_for(5.0)
         assert [node.raft.term for node in (n4, n5)] == [n3.journal.term] * 2
+
+
+def test_a_founder_elects_no_peer_that_it_met_empty_and_that_has_returned_with_its_own_folder():
+    with settled(AccidentChecks) as (cluster, holder):
+        lagging, lost = cluster.others(holder)
+        lagging.kill()
+        volume = lagging.disk.contents()
+        execute(cluster, holder, Tick())
+        holder.kill()
+        start_from(lost, {})
+        lagging.wipe()  # Its volume is not mounted.
+        lagging.start()
+        cluster.wait(lambda: lost.journal.durable_index > 0)
+        start_from(lagging, volume)
+        cluster.run_for(5.0)
+        assert not lagging.leads
+
+
+def test_without_a_cluster_id_an_empty_founder_elects_no_peer_that_has_recovered_since_they_met():
+    raft = RaftSettings(append_limit_bytes=1)
+    with settled(AccidentChecks, earlier_releases=3, earlier_level=3, raft=raft) as (cluster, holder):
+        network, (rebuilt, lost) = cluster.network, cluster.others(holder)
+        execute(cluster, holder, Tick())
+        start_from(rebuilt, {REBUILT_NAME: b""})
+        cluster.wait(lambda: rebuilt.raft.leader is not None)
+        network.cut(holder.node_id, rebuilt.node_id)
+        execute(cluster, holder, Tick())
+        last = holder.journal.last_index
+        execute(cluster, holder, Tick())  # The leader dies before this entry reaches the rebuilt node.
+        network.cut_off(lost.node_id, holder.node_id)
+        start_from(lost, {})
+        cluster.wait(lambda: rebuilt.node_id in lost.member.heard)
+        network.message_filter = lambda _sender, _receiver, message: (
+            type(message) is not AppendEntries or message.previous_index + len(message.entries) <= last
+        )
+        network.heal(holder.node_id, rebuilt.node_id)
+        cluster.wait(lambda: rebuilt.raft.is_trusted)
+        holder.kill()
+        cluster.run_for(6.0)
+        assert rebuilt.raft.term == holder.journal.term
 
 
 @pytest.mark.interpreted
