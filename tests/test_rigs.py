@@ -1,12 +1,14 @@
 """Tests share their rigs through `tests/support`, or through a module of their own folder that holds no test."""
 
 import re
+from collections import Counter
 
 import pytest
 
 from tests.support.sources import ROOT
 
 IMPORT_OF_TESTS = re.compile(r"^ *(?:from|import) tests\b(?:[\w.]*\.|[\w.]* import (?:\w+, )*)test_\w+", re.MULTILINE)
+PLAIN_CLASS = re.compile(r"^class (Node|Nodes|Venue|Network)\b", re.MULTILINE)
 
 
 @pytest.fixture(scope="module")
@@ -25,3 +27,8 @@ def test_nothing_imports_from_a_file_of_tests(texts):
 def test_the_check_sees_each_form_of_import(line):
     assert IMPORT_OF_TESTS.search(line)
     assert not IMPORT_OF_TESTS.search(line.replace("test_", ""))
+
+
+def test_no_two_rigs_share_a_plain_name(texts):
+    counts = Counter(name for text in texts.values() for name in PLAIN_CLASS.findall(text))
+    assert max(counts.values(), default=0) <= 1, f"name each rig for what it is: {counts}"

@@ -13,7 +13,7 @@ import raftbook
 from raftbook.client import LiveBook
 from raftbook.client.sending.sender import Sender
 from raftbook.client.sending.submitting import Submitting
-from raftbook.errors import BusyError, InvalidCommandError, UnreachableError
+from raftbook.errors import BusyError, InvalidCommandError, ProblemError, UnreachableError
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
 
@@ -72,6 +72,22 @@ async def test_a_pipeline_sends_short_commands_in_batches_as_large_as_the_node_a
     async with two_nodes(**limits) as nodes, raftbook.RaftbookClient(nodes.first) as client:
         assert len([one async for one in client.pipeline([{"op": op, "account": "ann", "order_id": 1}] * 400)]) == 400
     assert [len(one.commands) for one in requests if one.follows is None] == sizes
+
+
+async def test_a_pipeline_keeps_the_batch_size_that_its_caller_has_chosen(client, monkeypatch):
+    requests = noted(monkeypatch, Submitting, "_over_http")
+    assert len([one async for one in client.pipeline([{"op": "cancel_all", "account": "ann"}] * 400, batch=400)]) == 400
+    assert [len(one.commands) for one in requests if one.follows is None] == [400]
+
+
+async def test_after_a_failed_pipeline_the_next_one_does_not_rely_on_the_limit_of_the_server():
+    cancels = [{"op": "cancel", "account": "ann", "order_id": 1}] * 400
+    async with two_nodes(max_commands_per_request=300) as nodes, raftbook.RaftbookClient(nodes.first) as client:
+        await client.cluster()
+        client._connection._max_batch = 1_000  # As before the operator lowered it.
+        with pytest.raises(ProblemError, match="at most 300"):
+            await anext(client.pipeline(cancels))
+        assert len([one async for one in client.pipeline(cancels)]) == 400
 
 
 def test_a_blocking_pipeline_switches_threads_once_per_batch_and_not_once_per_order(served, monkeypatch):

@@ -33,7 +33,7 @@ def told_of(played: Played, after: int, index: int) -> AppliedEntries:
     return AppliedEntries(after, index, digest_at(index), event_count, events, filled_count, b"".join(filled))
 
 
-class Node:
+class WaitingNode:
     """The process works only while this waits for a message. Each look at its clock takes a moment."""
 
     def __init__(self, settings: Settings) -> None:
@@ -80,4 +80,4 @@ class Node:
 
 
 def history(folder, *, most_bytes=1 << 30, room_bytes=0, keep_days=0):
-    return closing(Node(Settings(str(folder), False, most_bytes, room_bytes, keep_days)))
+    return closing(WaitingNode(Settings(str(folder), False, most_bytes, room_bytes, keep_days)))

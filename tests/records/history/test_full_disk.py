@@ -11,7 +11,7 @@ from raftbook.records.history.store import Store
 from raftbook.records.history.worker.messages import Answered, Ask, Confirmed, Fault, FileEnd, SpaceUsed
 from tests.records.history.played import Played
 from tests.records.history.process_ends import told_of
-from tests.support.history.keeping import TRADES, Node
+from tests.support.history.keeping import TRADES, KeptHistory
 from tests.support.small_file_system import fill, small_file_system
 
 
@@ -27,7 +27,7 @@ def test_a_file_that_cannot_shrink_in_place_reports_no_reclaimable_space(tmp_pat
     played = stored(tmp_path, 99)
     with closing(sqlite3.connect(tmp_path / HISTORY_NAME)) as connection:
         connection.executescript("PRAGMA auto_vacuum=0; VACUUM")
-    with Node(tmp_path, played, room_bytes=1 << 60) as node:
+    with KeptHistory(tmp_path, played, room_bytes=1 << 60) as node:
         node.say(seconds=3)
         footprint = node.last(SpaceUsed).footprint
     assert footprint.fixed_bytes == footprint.disk_bytes
@@ -38,7 +38,7 @@ def test_entries_spooled_to_a_full_disk_do_not_block_pruning(tmp_path):
     with small_file_system(tmp_path, 16 << 20):
         played = stored(tmp_path, 2_999)
         limit = (tmp_path / HISTORY_NAME).stat().st_size * 3 // 4
-        with Node(tmp_path, played, is_final=False, most_bytes=limit, room_bytes=32 << 20) as node:
+        with KeptHistory(tmp_path, played, is_final=False, most_bytes=limit, room_bytes=32 << 20) as node:
             node.say(told_of(played, 0, played.index))
             fill(tmp_path)
             node.say(Confirmed(node.last(FileEnd)), seconds=5)
@@ -49,7 +49,7 @@ def test_entries_spooled_to_a_full_disk_do_not_block_pruning(tmp_path):
 @pytest.mark.wide
 def test_a_query_during_log_replay_is_answered_even_on_a_full_disk(tmp_path):
     played = stored(tmp_path, 2_999)
-    with Node(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
+    with KeptHistory(tmp_path, played, is_final=False, watermarks={}, room_bytes=1 << 60) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=5)
         assert node.last(Fault).reason == "", "a history in trouble reads no messages"
         node.say(told_of(played, 100, played.index), Confirmed(node.last(FileEnd)))

@@ -105,7 +105,7 @@ def described(message) -> str:
     return " ".join(filter(None, map(str, (type(message).__name__, *fields))))
 
 
-class Node:
+class NarratedHistory:
     """It answers `FileEnd` with its `verdict`, and `Missing` from its `source`. With None, it stays silent."""
 
     def __init__(self, folder, story, stack):
@@ -220,7 +220,7 @@ def node(tmp_path, story, disk, monkeypatch):
 
     monkeypatch.setattr("raftbook.records.history.worker.searches.answer", slowly)
     with ExitStack() as stack:
-        yield (node := Node(tmp_path, story, stack))
+        yield (node := NarratedHistory(tmp_path, story, stack))
 
 
 def sync(index):

@@ -30,7 +30,7 @@ from raftbook.vocabulary.types import DAY_NS
 from tests.records.history.played import Played
 from tests.records.history.process_ends import digest_at, told_of
 from tests.support.direct_history import answered
-from tests.support.history.keeping import END, TRADES, Node
+from tests.support.history.keeping import END, TRADES, KeptHistory
 from tests.support.small_file_system import fill, free_bytes, small_file_system
 
 
@@ -61,7 +61,7 @@ def with_free_bytes(monkeypatch, free):
 @pytest.mark.wide
 def test_low_disk_space_alone_prunes_no_history(tmp_path, played, monkeypatch):
     with_free_bytes(monkeypatch, 0)
-    with Node(tmp_path, played, room_bytes=1) as node:
+    with KeptHistory(tmp_path, played, room_bytes=1) as node:
         node.trade(0, END)
         assert (node.extent, node.trade_count) == (Extent(END), len(played.trades))
         assert node.last(Notice).event == "the history's limit does not fit on this disk"
@@ -76,7 +76,7 @@ def test_low_disk_space_alone_prunes_no_history(tmp_path, played, monkeypatch):
     ],
 )
 def test_pruning_logs_its_range_and_reason(tmp_path, played, why, settings):
-    with Node(tmp_path, played, **settings) as node:
+    with KeptHistory(tmp_path, played, **settings) as node:
         node.trade(0, END)
         node.say(AgreedTime(played.trades[50].timestamp + DAY_NS), seconds=60)
         told = [message.details for message in node.heard if isinstance(message, Notice)]
@@ -93,7 +93,7 @@ def test_lowering_the_history_size_limit_frees_space_on_a_full_disk(tmp_path):
             store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
         size_bytes = (tmp_path / HISTORY_NAME).stat().st_size
         fill(tmp_path, spare_bytes=128 << 10)
-        with Node(tmp_path, played, most_bytes=size_bytes // 2, room_bytes=8 << 20) as node:
+        with KeptHistory(tmp_path, played, most_bytes=size_bytes // 2, room_bytes=8 << 20) as node:
             node.say(told_of(played, played.index, played.index), seconds=3)
             assert node.extent.removed_up_to > 0
         assert free_bytes(tmp_path) > size_bytes // 2
@@ -107,7 +107,7 @@ def test_pruning_expired_history_shrinks_the_file_when_disk_space_is_low(tmp_pat
         with closing(Store(tmp_path / HISTORY_NAME, is_durable=False)) as store:
             store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
         size_bytes = (tmp_path / HISTORY_NAME).stat().st_size
-        with Node(tmp_path, played, keep_days=1, room_bytes=32 << 20) as node:
+        with KeptHistory(tmp_path, played, keep_days=1, room_bytes=32 << 20) as node:
             node.say(told_of(played, played.index, played.index), seconds=3)
             node.say(AgreedTime(played.time + 2 * DAY_NS), seconds=3)
             assert (tmp_path / HISTORY_NAME).stat().st_size < size_bytes // 2
@@ -121,7 +121,7 @@ def test_the_history_can_shrink_on_a_full_disk_during_log_replay(tmp_path):
             store.add(played.index, played.items(), proof=Proof("n1.1", 1, played.index))
         size_bytes = (tmp_path / HISTORY_NAME).stat().st_size
         fill(tmp_path, spare_bytes=256 << 10)
-        with Node(tmp_path, played, most_bytes=size_bytes // 2, room_bytes=8 << 20) as node:
+        with KeptHistory(tmp_path, played, most_bytes=size_bytes // 2, room_bytes=8 << 20) as node:
             node.say(*(told_of(played, index, index + 100) for index in range(0, played.index, 100)), seconds=3)
             assert (node.extent.index, node.extent.gaps, node.extent.removed_up_to > 0) == (played.index, (), True)
         assert free_bytes(tmp_path) > size_bytes // 2
@@ -137,7 +137,7 @@ def index_in_main_file(folder):
 
 
 def test_log_compaction_is_allowed_only_after_entries_reach_the_main_file(tmp_path, played):
-    with Node(tmp_path, played) as node:
+    with KeptHistory(tmp_path, played) as node:
         node.trade(0, 100)
         with closing(open_to_read(tmp_path / HISTORY_NAME)) as reader:
             reader.executescript("BEGIN; SELECT * FROM head")
@@ -166,7 +166,7 @@ def blocked_by_reader(node):
 
 
 def test_a_reader_that_blocks_sqlite_checkpoints_raises_an_alert(tmp_path, played, monkeypatch):
-    with Node(tmp_path, played, room_bytes=1) as node:
+    with KeptHistory(tmp_path, played, room_bytes=1) as node:
         with blocked_by_reader(node):
             assert "another program keeps reading" in node.last(JobResult).cause
             assert node.last(Synced) == Synced(0, write_ahead_index=END)
@@ -181,12 +181,12 @@ def test_a_reader_that_blocks_sqlite_checkpoints_raises_an_alert(tmp_path, playe
 @pytest.mark.parametrize("has_bad_bit", [False, True])
 def test_a_corrupt_sqlite_wal_is_saved_for_the_operator_to_inspect(tmp_path, played, has_bad_bit):
     (running := tmp_path / "running").mkdir()
-    with Node(running, played) as node, blocked_by_reader(node):
+    with KeptHistory(running, played) as node, blocked_by_reader(node):
         crashed = shutil.copytree(running, tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
     raw = bytearray((file := crashed / f"{HISTORY_NAME}-wal").read_bytes())
     raw[len(raw) // 2] ^= has_bad_bit
     file.write_bytes(raw)
-    with Node(crashed, played) as node:
+    with KeptHistory(crashed, played) as node:
         node.start_at_end()
         kept = [*crashed.glob("damaged-*")]
         assert [one.read_bytes() for one in kept] == [raw] * has_bad_bit
@@ -206,7 +206,7 @@ def test_overlapping_searches_do_not_block_log_compaction_forever(tmp_path, play
             yield
 
     monkeypatch.setattr("raftbook.records.history.worker.searches.answer", lasting_three_seconds)
-    with Node(tmp_path, played) as node:
+    with KeptHistory(tmp_path, played) as node:
         node.trade(0, END)
         for number in range(400):
             if number % 10 == 0:
@@ -221,14 +221,14 @@ def test_overlapping_searches_do_not_block_log_compaction_forever(tmp_path, play
 
 def write_history(folder, played, up_to, *, has_proofs=True):
     folder.mkdir(exist_ok=True)
-    with Node(folder, played) as node:
+    with KeptHistory(folder, played) as node:
         node.trade(0, up_to, has_proofs=has_proofs)
     return folder / HISTORY_NAME
 
 
 def test_a_history_file_older_than_the_snapshot_is_kept_and_the_missing_range_becomes_a_gap(tmp_path, played):
     write_history(tmp_path, played, 150)
-    with Node(tmp_path, played) as node:
+    with KeptHistory(tmp_path, played) as node:
         node.start_at_end()
         assert (node.extent.gaps, node.trade_count) == ((Span(150, END),), trades_up_to(played, 150))
     assert not list(tmp_path.glob("unconfirmed-*"))
@@ -237,7 +237,7 @@ def test_a_history_file_older_than_the_snapshot_is_kept_and_the_missing_range_be
 @pytest.mark.parametrize(("watermarks", "confirmed"), [({"n1.1": 105, "n1.2": END}, 100), ({"n1.2": END}, 0)])
 def test_history_from_a_different_raft_log_cannot_be_imported(tmp_path, played, watermarks, confirmed):
     write_history(tmp_path, played, 150)
-    with Node(tmp_path, played, watermarks=watermarks) as node:
+    with KeptHistory(tmp_path, played, watermarks=watermarks) as node:
         node.start_at_end()
         (aside,) = tmp_path.glob("unconfirmed-*")
         with closing(Store(aside)) as rest:
@@ -250,10 +250,10 @@ def test_history_from_a_different_raft_log_cannot_be_imported(tmp_path, played, 
 
 @pytest.mark.parametrize("proven", [0, 100])
 def test_the_operator_can_adopt_history_that_the_log_cannot_verify(tmp_path, played, proven):
-    with Node(tmp_path, played) as node:
+    with KeptHistory(tmp_path, played) as node:
         node.trade(0, proven)
         node.trade(proven, 150, has_proofs=False)
-    with Node(tmp_path, played) as node:
+    with KeptHistory(tmp_path, played) as node:
         node.start_at_end()
         assert node.extent.gaps == (Span(proven, END),)
         next(tmp_path.glob("unconfirmed-*.sqlite")).rename(tmp_path / ADOPTED_NAME)
@@ -263,7 +263,7 @@ def test_the_operator_can_adopt_history_that_the_log_cannot_verify(tmp_path, pla
 
 def test_importing_a_backup_fills_a_gap_and_keeps_the_newer_trades(tmp_path, played):
     backup = write_history(tmp_path / "backup", played, 150)
-    with Node(tmp_path, played) as node:
+    with KeptHistory(tmp_path, played) as node:
         node.trade(120, END)
         assert node.extent.gaps == (Span(0, 120),)
         shutil.copy(backup, tmp_path / ADOPTED_NAME)
@@ -275,7 +275,7 @@ def test_importing_a_backup_fills_a_gap_and_keeps_the_newer_trades(tmp_path, pla
 @pytest.mark.parametrize("is_proven", [True, False])
 def test_an_unconfirmed_history_file_is_deleted_only_once_it_is_proven_to_match_the_log(tmp_path, played, is_proven):
     write_history(tmp_path, played, END)
-    with Node(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
+    with KeptHistory(tmp_path, played, watermarks={"n1.1": 100}, is_final=False) as node:
         node.say(told_of(played, 0, 100), Ask(1, TRADES), seconds=3)
         assert (node.extent.index, len([*tmp_path.glob("unconfirmed-*")])) == (100, 1)
         node.say(told_of(played, 100, END), Confirmed(node.last(FileEnd), is_proven))

@@ -65,7 +65,7 @@ class Log:
                 node.store.add(at, self.items[at], proof=Proof(self.origin, 2 * at, at))
 
 
-class Node:
+class IndexedHistory:
     """A history and its index, as the history's process keeps them."""
 
     def __init__(self, folder, log):
@@ -144,7 +144,7 @@ def log():
 @pytest.fixture
 def new_node(tmp_path, log):
     with ExitStack() as stack:
-        yield lambda name, log=log: stack.enter_context(closing(Node(tmp_path / name, log)))
+        yield lambda name, log=log: stack.enter_context(closing(IndexedHistory(tmp_path / name, log)))
 
 
 @pytest.fixture

@@ -8,51 +8,44 @@ from raftbook.records.history.proofs import Proof
 from raftbook.records.history.worker.messages import (
     Evidence,
     FileEnd,
-    Frames,
     Missing,
     Settings,
     Supply,
-    decode_from_history,
-    frame,
 )
-from raftbook.records.history.worker.process import HistoryProcess
 from tests.records.history.process_ends import told_of
 from tests.support.direct_history import answered
+from tests.support.history.process import DrivenHistory
 
 TRADES = Find("trades", 100_000)
 END = 200
 
 
-class Node:
+class KeptHistory(DrivenHistory):
     """A single node whose log is compacted. In its log, the entry at each index has the command with that sequence."""
 
     def __init__(self, folder, played, *, watermarks=None, is_final=True, **settings):
-        self.heard, self.now, self.folder, self.played = [], 0.0, folder, played
+        self.heard, self.folder, self.played = [], folder, played
         self.watermarks, self._is_final = {"n1.1": END} if watermarks is None else watermarks, is_final
-        settings = replace(Settings(str(folder), False, 1 << 22, 0, 0), **settings)
-        self.process = HistoryProcess(self._hear, settings, played.terms, lambda: self.now)
+        super().__init__(replace(Settings(str(folder), False, 1 << 22, 0, 0), **settings), played.terms)
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
-        self.process.close()
+        self.close()
 
-    def _hear(self, data):
-        (message,) = map(decode_from_history, Frames().feed(data))
+    def hear(self, message):
         self.heard.append(message)
         if isinstance(message, FileEnd):
             beginnings = [(END if self._is_final else 0, b"?")]
-            self.process.receive(frame(Evidence(message, beginnings, [], self._is_final, False, self.watermarks)))
+            self.send(Evidence(message, beginnings, [], self._is_final, False, self.watermarks))
         elif isinstance(message, Missing):
             nothing = Items(message.up_to + 1, message.up_to, 0, compress([]))
-            self.process.receive(frame(Supply(message, nothing, self.watermarks)))
+            self.send(Supply(message, nothing, self.watermarks))
 
     def say(self, *messages, seconds=1):
-        self.process.receive(b"".join(map(frame, messages)))
-        for _ in range(seconds):
-            self.now += 1.1
-            assert any(not self.process.run_slice() for _ in range(10_000)), "the history never rests"
+        self.send(*messages)
+        self.wait(seconds)
 
     def trade(self, after, up_to, *, has_proofs=True):
         for index in range(after + 10, up_to + 1, 10):
