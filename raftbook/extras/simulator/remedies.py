@@ -52,7 +52,7 @@ from raftbook.extras.simulator.accidents import live_with_accidents
 from raftbook.extras.simulator.life import Life, live
 from raftbook.extras.simulator.mix import Feature, Focus
 from raftbook.extras.simulator.world import network
-from raftbook.records.history.references.index import ReferenceIndex
+from raftbook.records.history.references import index as reference_index
 from raftbook.serving.service.caller import Caller
 from raftbook.vocabulary import split_entry
 from raftbook.vocabulary.stamp_bytes import PASSED
@@ -346,7 +346,7 @@ def _another_order(_: Any, state: Any, request: EngineRequest, _known: Any) -> A
 
 
 _remedy("a transfer counts once", OWN, ReferenceTable, "remember")(lambda *_: None)
-_remedy("a history knows old references", OWN, ReferenceIndex, "_add")(lambda *_: None)
+_remedy("a history knows old references", OWN, reference_index, "add_payments")(lambda add, _, *a: add({}, *a))
 _remedy("nothing is executed late", OWN, EngineRequest, "is_late")(lambda *_: False)
 _remedy("a minority of wrong clocks is outvoted", OWN, Clocks, "agreed_ns")(lambda _, _clocks, own_ns, *_others: own_ns)
 _remedy("what is not executed is sent again", OWN, Gossip, "review")(lambda *_: None)
