@@ -66,8 +66,11 @@ class Funds:
         found: list[BalanceRecord] = []
         for name in sorted(registry.accounts) if account is None else [account]:
             known = registry.accounts.get(name)
-            for of_asset, balance in sorted(known.balances.items()) if known is not None else ():
-                if (asset is None or of_asset == asset) and (balance.amount or balance.credit_limit or balance.held):
+            if known is None:
+                continue
+            for of_asset in sorted(known.balances) if asset is None else [asset]:
+                balance = known.balances.get(of_asset)
+                if balance is not None and (balance.amount or balance.credit_limit or balance.held):
                     decimals = self.assets[of_asset].decimals
                     amounts = (balance.amount, balance.held, balance.credit_limit, balance.free)
                     numbers = [_new_number(Number, (amount, decimals)) for amount in amounts]
