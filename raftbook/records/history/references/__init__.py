@@ -14,7 +14,8 @@ The index is filled from the history. Retention can make it the only record, so 
 10. The index forgets by the days on which the log has run, so a clock that jumps purges nothing.
 
     coverage.py  which log indexes an index covers, and which holes are waived
-    entries.py   the payments among the history's items, as entries of the index
+    entries.py   the stored layout of an entry and of a bucket
+    payments.py  turns the payments among the history's items into entries
     buckets.py   the file: a hash table on the disk
     note.py      what the file says about itself
     transfer.py  copies an index, a page at a time

@@ -1,88 +1,26 @@
 # Compiled with mypyc.
-"""Turns the history's payments into the index's entries, and these into buckets. Pure.
+"""The stored layout of the index's entries and buckets. Pure.
 
 entry    [key (12 bytes), log time, value]. The value is the digest of a payment's terms, or the record of a hold
 bucket   a MessagePack array of entries, with a head of 5 bytes
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable
 from hashlib import blake2b
 from typing import Any, Final
 
 from librt.strings import BytesWriter, read_i32_be, read_i64_be, write_i64_be
 
-from raftbook.records.history.items import decode_hold, decode_list_done, decode_transfer, split_raw
-from raftbook.vocabulary.codes import HOLD_CHANGED, TRANSFER_LIST_DONE, TRANSFERRED
-from raftbook.vocabulary.event_bytes import encode_plain, kind_of
-from raftbook.vocabulary.events import HoldEvent, TransferEvent, TransferListEvent
-from raftbook.vocabulary.records import HoldRecord, Leg
-from raftbook.vocabulary.references import terms_of_list, terms_of_transfer
-from raftbook.vocabulary.types import LegType
+from raftbook.records.history.items import split_raw
 
 ENTRIES_AT: Final = 5
 _KEY_BYTES: Final = 12
 _KEY_AT: Final = 3
 _TIME_AT: Final = _KEY_AT + _KEY_BYTES + 1
-_VALUE_AT: Final = _TIME_AT + 8
-_DIGEST_BYTES: Final = 9
+VALUE_AT: Final = _TIME_AT + 8
 _ARRAY_32: Final = b"\xdd"
 _UINT_64: Final = 0xCF
-_DECODERS: Final[dict[int, Callable[[bytes], TransferEvent | TransferListEvent | HoldEvent]]] = {
-    TRANSFERRED: decode_transfer,
-    TRANSFER_LIST_DONE: decode_list_done,
-    HOLD_CHANGED: decode_hold,
-}
-
-
-def add_payments(
-    entries: dict[bytes, bytes], blocks: Iterable[list[bytes]], salt: bytes, after: int, up_to: int, enough: int
-) -> tuple[int, int]:
-    """Adds the payments after log index `after` and up to `up_to`, by their keys. After `enough`, it ends their entry.
-
-    Returns the log index that it has reached, and that of the last payment, or 0.
-    """
-    legs: list[Leg] = []
-    paid_index = 0
-    for items in blocks:
-        for item in items:
-            decode = _DECODERS.get(kind_of(item))
-            if decode is None or (log_index := (event := decode(item)).log_index) <= after:
-                continue
-            if log_index > up_to:
-                return up_to, paid_index
-            value: int | HoldRecord
-            if isinstance(event, TransferEvent):
-                if event.captured:
-                    continue  # Its hold or its list follows.
-                account, reference = event.list_account, event.reference
-                if account is None:
-                    account = event.account
-                    value = terms_of_transfer(event.op, event.asset, event.amount, event.to_account)
-                else:
-                    legs.append(Leg(LegType(event.op), event.account, event.asset, event.amount, event.to_account))
-                    if len(legs) != event.leg_count:  # A list with other legs ends with an event of its own.
-                        continue
-                    value, legs = terms_of_list(legs), []
-            elif isinstance(event, TransferListEvent):
-                account, reference, value = event.account, event.reference, event.terms
-                legs = []
-            else:
-                account, reference, value = event.hold.account, event.hold.reference, event.hold
-            key = key_of(salt, account, reference)
-            entry = entry_of(key, event.timestamp, encode_plain(value))
-            entries[key] = newer(entry, entries.get(key)) or entry
-            paid_index, enough = log_index, enough - 1
-            if not enough:
-                up_to = log_index
-    return up_to, paid_index
-
-
-def entry_sizes(blocks: Iterable[list[bytes]]) -> Iterator[int]:
-    """Yields about the size of each entry for these items, without decoding them. Each leg of a list counts as one."""
-    for items in blocks:
-        for item in items:
-            if (kind := kind_of(item)) in _DECODERS:
-                yield _VALUE_AT + (len(item) if kind == HOLD_CHANGED else _DIGEST_BYTES)
+_split: Final[Any] = split_raw
 
 
 def key_of(salt: bytes, account: str, reference: str) -> bytes:
@@ -105,7 +43,7 @@ def time_in(entry: bytes) -> int:
 
 
 def value_in(entry: bytes) -> bytes:
-    return entry[_VALUE_AT:]
+    return entry[VALUE_AT:]
 
 
 def newer(one: bytes | None, other: bytes | None) -> bytes | None:
@@ -140,8 +78,7 @@ def extended(bucket: bytes, entries: list[bytes], keep_from: int) -> bytes:
 
 
 def entries_in(bucket: bytes) -> list[bytes]:
-    split: Any = split_raw
-    return [b"" + entry for entry in split(bucket)]  # `bytes(entry)` takes three times as long.
+    return [b"" + entry for entry in _split(bucket)]  # `bytes(entry)` takes three times as long.
 
 
 def bucket_of(entries: list[bytes]) -> bytes:

@@ -35,7 +35,7 @@ from raftbook.records.history.lookups import (
 )
 from raftbook.records.history.references.buckets import Buckets, IndexFailedError, UnfitIndexError, delete_file
 from raftbook.records.history.references.coverage import Coverage, Hole, Waiver, common, outside, parts_of
-from raftbook.records.history.references.entries import add_payments, entry_sizes, key_of, newer, time_in, value_in
+from raftbook.records.history.references.entries import key_of, newer, time_in, value_in
 from raftbook.records.history.references.note import (
     KEPT_DAYS,
     Note,
@@ -47,6 +47,7 @@ from raftbook.records.history.references.note import (
     keep_from,
     newest_days,
 )
+from raftbook.records.history.references.payments import add_payments, entry_sizes
 from raftbook.records.history.references.transfer import Draft, is_contradicted, page_of
 from raftbook.records.history.search.copies import first_place_after
 from raftbook.records.history.search.scan import pieces_for
