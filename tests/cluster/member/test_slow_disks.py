@@ -47,6 +47,14 @@ def test_a_failover_takes_its_timeout_and_ten_syncs_at_most(sync_s, count, seed)
         execute(cluster, cluster.running[0], 2 + 10 * sync_s)
 
 
+@pytest.mark.parametrize("count", [3, 5])
+def test_rivals_do_not_end_each_others_elections_before_the_votes_are_written(count):
+    with with_syncs_of(2.0, 3, count) as (cluster, leader):
+        execute(cluster, leader, 9)
+        leader.restart()
+        execute(cluster, cluster.others(leader)[0], 2 + 5 * 2.0)
+
+
 @pytest.mark.parametrize(("sync_s", "within_s"), [(0.005, 1.6), (2.0, 6.0)])
 def test_a_leader_whose_disk_hangs_resigns_if_the_others_can_write(sync_s, within_s):
     with with_syncs_of(sync_s) as (cluster, leader):
