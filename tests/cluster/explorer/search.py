@@ -74,10 +74,11 @@ def draw_beginning(random):
 
 def draw_absence(random, names):
     """The cluster works on while one node hears nothing. It orders, compacts its logs, and changes its leader."""
+    deaf = [("hold", "all", "leader")] * random.randrange(2)
     work = (
         [("submit", "leader", random.choice((1, 3))), ("flow",)],
         [("snapshot", "all"), *[("report", "all"), ("flow",)] * 2],
-        [("transfer", random.choice((random.choice(names), names[-1]))), ("flow",)],
+        [("transfer", random.choice((random.choice(names), names[-1]))), *deaf, ("flow",)],
     )
     return [words for step in random.sample(work, random.choice((0, 1, 2, 3, 3))) for words in step]
 
@@ -182,7 +183,7 @@ def draw_actions(random, machines, count, stress, victim):
 
 
 def draw_twist(random, machines, victim):
-    """The first actions after a situation: nothing, a crash, a restore, a new link, or links that are late."""
+    """The first actions after a situation: nothing, a crash, a lost disk, a restore, a new link, or late links."""
     choice = random.choice
     link = random.sample(
         [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
@@ -193,9 +194,9 @@ def draw_twist(random, machines, victim):
     mute += [("release_all",), ("round",)]
     restore = [("restore", (1 << machines) - 1 - (1 << int(victim[1:]) - 1)), ("connect",), ("flow",)]
     some = ("flow", random.randrange(1, 16), random.randrange(99))
-    return choice(
-        ([], [("restart", choice((victim, victim, "all")))], [*new, some], late, [*new, *late], mute, restore)
-    )
+    crash = [("restart", choice((victim, victim, "all")))]
+    lost = [("wipe", victim, choice(("rebuilt", "empty")), 0), *new, some]
+    return choice(([], crash, lost, [*new, some], late, [*new, *late], mute, restore))
 
 
 def situations(node):
