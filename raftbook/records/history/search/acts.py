@@ -106,6 +106,7 @@ def _of_key(reader: Reader, page: Find, key_id: str) -> Steps[Acts]:
     # A fill is listed once, with the key's last order or replace before it.
     for act in (one for one in acts if one.action in ("order", "replace")):
         after, until = head_of(act.event).number or 0 if act.event else 0, MAX_INTEGER
+        of_order = Find("fills", 0, order_id=act.order_id)
         for items in pieces_of_order(reader, act.order_id, fresh, newest_first=False, from_index=act.log_index):
             for item in of_kind(items, ORDER_REPLACED):
                 head = head_of(item)
@@ -114,12 +115,10 @@ def _of_key(reader: Reader, page: Find, key_id: str) -> Steps[Acts]:
                     one.event == item and one.order_id == act.order_id for one in acts_in(head.log_index)
                 ):
                     until = head.number or 0
-            fills = fills_in(items, Find("fills", 0, order_id=act.order_id))
-            act.fills += [
-                FoundItem(one.item, one.note) for one in fills if after < (head_of(one.item).number or 0) < until
-            ]
+            fills = (one for one in fills_in(items, of_order) if after < (head_of(one.item).number or 0) < until)
+            act.fills += [FoundItem(one.item, one.note) for one in fills]
             yield
-            if until < MAX_INTEGER:
+            if until < MAX_INTEGER or any(ends_in(items, of_order)):
                 break
     return Acts(reader.extent.complete_from, acts, cursor or ((before, 0) if is_long else None))
 
