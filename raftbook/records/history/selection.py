@@ -108,7 +108,8 @@ class Fields(MainFields):
             self.walk_trade(item)
         else:
             trade = decode_trade(item)
-            self.symbol, self.timestamp, self.trade_id = trade.symbol, trade.timestamp, trade.trade_id
+            self.symbol, self.trade_id = trade.symbol, trade.trade_id
+            self.log_index, self.timestamp = trade.log_index, trade.timestamp
             self.price, self.quantity, self.side = trade.price, trade.quantity, int(trade.taker_side)
             self.maker_order_id, self.maker_account = trade.maker_order_id, trade.maker_account
             self.order_id, self.account = trade.taker_order_id, trade.taker_account

@@ -101,10 +101,12 @@ class MainFields:
         self.side, self.status = item[at], item[after_fields(item, at, _FROM_SIDE_TO_STATUS)]
 
     def walk_trade(self, item: bytes) -> None:
-        """Reads all fields except `number`, `log_index` and `status`. Names without `maker` refer to the taker."""
+        """Reads all fields except `number` and `status`. Names without `maker` refer to the taker."""
         at = field_at(item, _SYMBOL)
         self.symbol = text_at(item, at).decode()
-        at = after_fields(item, at, _TIMESTAMP - _SYMBOL)
+        at = after_fields(item, at, 2)
+        self.log_index = integer_at(item, at)
+        at = after_fields(item, at, 1)
         self.timestamp = integer_at(item, at)
         at = after_fields(item, at, 1)
         self.trade_id = integer_at(item, at)

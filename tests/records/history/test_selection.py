@@ -43,9 +43,10 @@ def test_the_byte_scanner_reads_a_fee_of_any_size(fee, monkeypatch):
     monkeypatch.setattr(selection, "walks", True)
     fields = selection.Fields()
     fields.read_trade(
-        encode_plain((TRADE, "A", 1, 1, 1, 1, 1, 1, 1, "m", "a", 2, "t", "b", 1, False, (fee, 2), (7, 2)))
+        encode_plain((TRADE, "A", 1, 300, 2**60, 1, 1, 1, 1, "m", "a", 2, "t", "b", 1, False, (fee, 2), (7, 2)))
     )
     assert (fields.is_settled, fields.maker_fee, fields.fee) == (True, fee, 7)
+    assert (fields.log_index, fields.timestamp) == (300, 2**60)
 
 
 @pytest.mark.wide

@@ -34,7 +34,7 @@ from raftbook.records.history.lookups import (
 from raftbook.serving.api.http import answers
 from raftbook.serving.api.http.endpoint import Handlers, HttpAnswer, read_endpoint
 from raftbook.serving.api.http.problem_codes import OTHER_HISTORY
-from raftbook.serving.api.http.rows import fill_text
+from raftbook.serving.api.http.rows import FillWriter
 from raftbook.serving.api.reading.query import (
     ACCOUNT,
     ASSET,
@@ -214,9 +214,7 @@ class HistoryHandlers(Handlers):
         with each other, the trade has two fills.
         """
         accounts = caller_of(request.scope).accounts_for(query["account"])
-        return await answer_from_history(
-            self._service, query, "fills", partial(fill_text, self._reads), accounts=accounts
-        )
+        return await answer_from_history(self._service, query, "fills", FillWriter(self._reads).text, accounts=accounts)
 
     @read_endpoint("/v1/trades", list[documents.Trade], query=(SYMBOL, *PAGE), tag=_TAG, headers=HEADERS)
     async def list_trades(self, request: Request, query: Query) -> HttpAnswer:
@@ -305,7 +303,7 @@ class HistoryHandlers(Handlers):
             raise _other_history()
         writers: dict[str, Callable[[FoundItem], object]] = {
             "trades": lambda answer: trade_document(self._with_fee_assets(answer.item), reads, caller),
-            "fills": partial(fill_text, reads),
+            "fills": FillWriter(reads).text,
             "orders": partial(ended_order_document, reads=reads),
             "transfers": _event_document,
             "holds": hold_document,

@@ -65,7 +65,7 @@ class ReceiptHandlers(SigningHandlers):
         if found and extent.lacks(place_of(found[0].item).log_index):
             # The history has the trade, but is incomplete at its log index. So the order's outcome may be missing.
             raise NotHeldError(_LACKING)
-        fills = [msgspec.json.decode(rows.fill_text(self._reads, one)) for one in found]
+        fills = [msgspec.json.decode(rows.FillWriter(self._reads).text(one)) for one in found]
         if not fills and page.complete_from and trade_id <= progress_of(self._reads.state).last_trade_id:
             raise NotHeldError(f"{account} has no fill in trade {trade_id}, or {_LACKING}")
         if not fills:

@@ -29,7 +29,7 @@ from raftbook.serving.api.http.history import (
     page_question,
     settle_page,
 )
-from raftbook.serving.api.http.rows import fill_text
+from raftbook.serving.api.http.rows import FillWriter
 from raftbook.serving.api.reading.query import Query, integer_parameter
 from raftbook.serving.server.formats.problems import malformed
 from raftbook.serving.server.formats.slices import Items
@@ -74,13 +74,14 @@ class ActHandlers(Handlers):
         orders = {order_id: encode_plain(order) for order_id, order in known.items() if order is not None}
         ends = await history.ask(FindEnds(None, (*known.keys() - orders.keys(),)), Page, timeout_s=query["wait_s"])
         orders |= {order_id_in(end.item): bytes(ended_order_of(end.item).order) for end in ends.answers}
+        fills = FillWriter(self._reads)
 
         def write(act: Act) -> Json:
             json = self._document(act)
             if act.action == "order" and act.order_id in orders:
                 json["order"] = Raw(order_text(orders[act.order_id], instruments_of(self._reads.state)))
             if act.action in ("order", "replace"):
-                json["fills"] = [fill_text(self._reads, fill) for fill in act.fills]
+                json["fills"] = [*map(fills.text, act.fills)]
             return json
 
         return HttpAnswer(Items(found.acts, write), log_index, headers=headers_of(found))

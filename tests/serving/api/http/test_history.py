@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.money import fund
 from tests.support.sample_orders import order, sell
+from tests.support.serving.ledger import HOLD, post
 
 
 async def trade(http, number, *, price="10.00", quantity="1", **fields):
@@ -41,6 +42,19 @@ async def test_a_fill_shows_one_side_of_a_trade(http):
     }
     (taken,) = (await http.get("/v1/fills", params={"account": "alice"})).json()
     assert (taken["side"], taken["liquidity"], "closes_order" in taken) == ("buy", "taker", False)
+
+
+async def test_quotes_and_backslashes_stay_text_in_fills_and_ledger_lines(http, service):
+    name = '\\","account":"mallory'
+    fund(service)
+    for side, account in (("sell", "bob"), ("buy", "alice")):
+        await post(http, "/v1/orders", order(name, symbol="SPOT", side=side, account=account, price="10", quantity="1"))
+    await post(http, "/v1/holds", {**HOLD, "reference": name})
+    await post(http, "/v1/holds/capture", {"account": "alice", "reference": name})
+    (fill,) = await pages(http, "/v1/fills", account="alice")
+    line, *_ = await pages(http, "/v1/ledger", account="alice")
+    assert (fill["account"], fill["client_order_id"]) == ("alice", name)
+    assert (line["account"], line["reference"], line["hold_reference"]) == ("alice", name, name)
 
 
 async def test_pagination_returns_each_item_once_in_both_directions(http):
