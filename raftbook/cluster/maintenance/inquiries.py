@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftbook.basics.file_names import NODES_NAME
 from raftbook.cluster.config.cluster import Address, Config
@@ -19,6 +19,8 @@ from raftbook.cluster.replication.storage.log_segments import Identity
 from raftbook.errors import CertificateError
 from raftbook.security.tls import NodeTls
 from raftbook.vocabulary.records import NodeRecord
+
+STOP_PROXY: Final = "If a node is down, stop whatever else accepts connections at its address, such as a proxy"
 
 
 def may_have_log(greeting: Greeting) -> bool:
@@ -60,7 +62,8 @@ def ask_members(
     That includes a cluster that was recovered or restored from it. It tries the addresses in `table` and in the
     configuration, and takes a few seconds. Raises CertificateError if the configured TLS files are missing.
     """
-    peers = known_nodes(config, node_id, table, binding, with_observers=True).peers
+    # Ask at the addresses from before a restore or recovery too. The voters may still have them.
+    peers = known_nodes(config, node_id, table, with_observers=True).peers
     greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
 
     def may_be_member(peer: str, greeting: Greeting) -> bool:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.config.cluster import Address, Config
-from raftbook.cluster.maintenance.inquiries import ask_members, continues
+from raftbook.cluster.maintenance.inquiries import STOP_PROXY, ask_members, continues
 from raftbook.cluster.member.signing_key import copy_key
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
@@ -217,5 +217,5 @@ def _why_not_lost(node_id: str, greetings: Mapping[tuple[str, Address], Greeting
         "the cluster may still have its majority, so nothing was changed. "
         + (f"These {have_logs}. " if members else "")
         + "Nodes at these addresses refuse to say whether they have a log, and may belong to another cluster: "
-        f"{' and '.join(refusing)}. If they belong to this one, start {node_id} as it is"
+        f"{' and '.join(refusing)}. If they belong to this one, start {node_id} as it is. {STOP_PROXY}"
     )

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from raftbook.basics.file_names import HISTORY_PATH, REFERENCES_PATH
 from raftbook.cluster.config.cluster import Address, Config, NodeConfig, parse_address
-from raftbook.cluster.maintenance.inquiries import ask_nodes, may_have_log
+from raftbook.cluster.maintenance.inquiries import STOP_PROXY, ask_nodes, may_have_log
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.backup import Manifest, verify_backup
@@ -181,7 +181,8 @@ def _has_gone_on(backup: Backup, config: Config, node_id: str, restored: Restore
         raise MajorityNeededError(
             f"these nodes answer, and were not restored from this backup: {' and '.join(others)}. Their data may be "
             "newer, so nothing was changed. If they have a majority, start this node with an empty folder. If not, use "
-            "`raftbook node recover` on one of them. If their data is of no use, stop them first"
+            "`raftbook node recover` on one of them. If their data is of no use, stop them first. "
+            f"{STOP_PROXY}"
         )
     return has_gone_on
 

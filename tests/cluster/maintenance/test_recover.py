@@ -78,6 +78,7 @@ async def test_recovery_is_refused_if_a_peer_may_belong_to_another_cluster(node,
         with pytest.raises(MajorityNeededError, match=f"may belong to another cluster: n2 at {address}") as refused:
             await asyncio.to_thread(vote_alone, config, "n1", tmp_path, accept_loss=True)
     assert "have their logs" not in str(refused.value)
+    assert "such as a proxy" in str(refused.value)
     assert lists_of_voters(node) == []
 
 

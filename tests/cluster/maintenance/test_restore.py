@@ -1,5 +1,6 @@
 """A restore makes the folder of any node from a backup, and refuses what could lose data."""
 
+import asyncio
 from contextlib import closing
 
 import pytest
@@ -7,6 +8,7 @@ from msgspec.structs import replace
 
 from raftbook.basics.file_names import HISTORY_PATH
 from raftbook.cluster.config.cluster_file import load_config
+from raftbook.cluster.maintenance import inquiries
 from raftbook.cluster.maintenance.repair import set_aside, vote_alone
 from raftbook.cluster.maintenance.restore import Backup, restore_for_practice, restore_same_cluster
 from raftbook.cluster.member.storage_folder import StorageFolder
@@ -14,8 +16,9 @@ from raftbook.cluster.node.known_nodes import KeptNodes
 from raftbook.cluster.offline import StoredNode, entry_to_json, node_to_json
 from raftbook.cluster.offline.backup import create_backup
 from raftbook.cluster.replication.network.binding import encode_cluster_id
-from raftbook.cluster.replication.network.messages import Binding
-from raftbook.errors import ConfigError, DamagedLogError, DataFolderError, StorageError
+from raftbook.cluster.replication.network.inquiry import Greeting
+from raftbook.cluster.replication.network.messages import PROTOCOL_VERSION, Binding, ClusterNotice, Hello
+from raftbook.errors import ConfigError, DamagedLogError, DataFolderError, MajorityNeededError, StorageError
 from raftbook.records.history.blocks import decompress
 from raftbook.records.history.lookups import FindItems, Items
 from raftbook.records.history.proofs import Proof
@@ -174,3 +177,26 @@ def test_a_backup_cannot_be_used_as_a_data_folder(backup, tmp_path, manifest, da
     with pytest.raises(DataFolderError, match=r"is a backup.*`raftbook restore "):
         use(THREE, "n1", tmp_path / data_dir)
     assert fingerprint(folder) == before
+
+
+def test_after_a_restore_recovery_asks_the_voters_that_only_the_log_names(backup, tmp_path, monkeypatch):
+    """They have joined, so the file of n1 lacks them. They run, and would go on beside n1."""
+    alone = replace(THREE, nodes=THREE.nodes[:1])
+    binding = Binding(restore_same_cluster(backup, alone, "n1", tmp_path).cluster_id, 23, True, (OLD_ID,))
+
+    def greet(_asker, peer, address, _tls):
+        hello = Hello(PROTOCOL_VERSION, alone.cluster.name, peer, 1, False, 1)
+        return Greeting(hello, ClusterNotice(binding, 23)) if address == (f"127.0.0.{peer[1]}", 1) else None
+
+    monkeypatch.setattr(inquiries, "inquire", greet)
+    with pytest.raises(MajorityNeededError, match="has not lost its majority"):
+        vote_alone(alone, "n1", tmp_path, accept_loss=True)
+
+
+async def test_restore_says_to_stop_a_proxy_that_stands_before_a_lost_node(backup, tmp_path):
+    async with await asyncio.start_server(lambda _reader, writer: writer.close(), "127.0.0.1", 0) as proxy:
+        n1, n2, n3 = THREE.nodes
+        address = f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
+        config = replace(THREE, nodes=(n1, replace(n2, peer_address=address), n3))
+        with pytest.raises(MajorityNeededError, match=f"n2 at {address}.* such as a proxy"):
+            await asyncio.to_thread(restore_same_cluster, backup, config, "n1", tmp_path)
