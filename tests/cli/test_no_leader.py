@@ -10,6 +10,7 @@ from cli.common.diagnosis import advice
     [
         (("follower", "follower", "learner"), 9, "an election is under way"),
         (("follower", "learner", None), 9, "start those that are unreachable"),
+        (("follower", "learner", None), 4, "since it has missed the founding"),
         (("follower", "learner", "learner"), 9, "run `raftbook node recover` there"),
         (("learner", "learner", "learner"), 0, "a new cluster is founded within seconds"),
     ],

@@ -82,6 +82,8 @@ class PeriodicJobs:
         self._cluster.connect_to_peers()
         if self._ticks == STARTUP_TICKS:
             self._cluster.warn_if_alone()
+        if self._ticks >= STARTUP_TICKS:
+            self._cluster.warn_if_voteless()
         self._own_record.tell_addresses()
         self._parts.tell_key()
         if self._loop.snapshots.writer.is_busy or self._member.snapshots.due() is not None:

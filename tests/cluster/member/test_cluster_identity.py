@@ -3,6 +3,7 @@
 from random import Random
 
 import pytest
+from structlog.testing import capture_logs
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.member.storage_folder import StorageFolder
@@ -126,12 +127,31 @@ def test_a_leader_is_elected_although_only_one_survivor_has_learned_the_cluster_
     with make_cluster() as cluster:
         first = cluster.wait_for_leader()
         informed, lagging = cluster.others(first)
-        cluster.wait(lambda: lagging.journal.last_index == 3)
+        cluster.wait(lambda: lagging.journal.id_entry is not None)
         cluster.network.cut_off(lagging.node_id, first.node_id)
         cluster.wait(lambda: informed.member.identity.cluster_id is not None)
         first.kill()
         assert ids_of([lagging]) == {None}
         trade(cluster, 1)
+        assert ids_of([lagging]) == ids_of([informed])
+
+
+def test_a_founder_that_has_missed_the_id_says_so_and_waits_for_the_other_founders():
+    with make_cluster() as cluster:
+        first = cluster.wait_for_leader()
+        informed, lagging = cluster.others(first)
+        cluster.wait(lambda: lagging.journal.last_index == 3)
+        cluster.network.cut_off(lagging.node_id, first.node_id)
+        cluster.wait(lambda: informed.member.identity.cluster_id is not None)
+        first.kill()
+        with capture_logs() as logs:
+            cluster.run_for(8.0)
+        (warning,) = [line for line in logs if "has no vote" in line["event"]]
+        assert "missed the founding" in warning["reason"]
+        assert informed.member.heard[lagging.node_id].report.role == "learner"
+        first.start()
+        trade(cluster, 1)
+        assert lagging.raft.has_vote
         assert ids_of([lagging]) == ids_of([informed])
 
 

@@ -1,0 +1,85 @@
+"""Empty founders begin a second cluster beside the one that they have forgotten. No node may mix the two.
+
+The explorer draws no such lives, since its rules know only one cluster.
+"""
+
+from unittest.mock import MagicMock
+
+import pytest
+
+from raftbook.cluster.replication.journal import NO_OP_COMMAND
+from raftbook.cluster.replication.network.binding import ID_LEVEL
+from raftbook.cluster.replication.syncobj import use_clock
+from tests.cluster.explorer import world as world_module
+from tests.cluster.explorer.lives import Life
+from tests.cluster.explorer.world import Shape, World
+
+
+@pytest.fixture
+def world():
+    """n1 to n3 are the founders, and n4 and n5 have joined as voters. Each append has one entry."""
+    world = World(Shape(machines=5, level=2, joined=2, append_bytes=1))
+    world.rules, world.digests = MagicMock(), MagicMock(setdefault=lambda _key, value: value)
+    world.executed = world.digests
+    clock = use_clock(lambda: world.entered.now)
+    yield world
+    use_clock(clock)
+
+
+def do(world, actions):
+    for words in Life.read("cluster\n" + actions.replace(";", "\n")).actions:
+        world.do(words)
+
+
+def flow_until(world, is_done):
+    for _ in range(500):
+        if is_done():
+            return
+        world.flow(1)
+    pytest.fail(" | ".join(world.describe()))
+
+
+def start_empty(world, *nodes):
+    for node in nodes:
+        world._wipe(node, is_rebuilt=False)
+        node.start()
+
+
+@pytest.mark.parametrize("has_id", [True, False])
+def test_a_founder_elects_no_peer_that_it_met_empty_and_that_has_recovered_by_late_messages(world, monkeypatch, has_id):
+    if not has_id:
+        monkeypatch.setattr(world_module, "NEWEST_LEVEL", ID_LEVEL - 1)
+        monkeypatch.setattr(world_module, "encode_cluster_id", lambda _: NO_OP_COMMAND)
+    world.begin()
+    n1, n2, n3, n4, _ = world.nodes.values()
+    do(world, "report all; connect; elect n4; flow; submit n4; round")
+    do(world, "crash n5; wipe n3; meet n3 n4; hold n4 n3; beat; submit n4 8; flow")
+    start_empty(world, n1, n2)
+    do(world, "meet n1 n2; meet n1 n3; hold n1 n3; flow; elect n1")
+    flow_until(world, lambda: n1.raft.leads)
+    do(world, "crash n2; flow; release n4 n3")
+    flow_until(world, lambda: n3.journal.last_index > n4.journal.last_index - 6)
+    do(world, "hang_up n3 n4; crash n4; flow; report n3; wait n1 5000; start n5; report n5; meet n3 n5")
+    do(world, "release n1 n3; flow")
+    assert n3.connected == ("n1", "n5")
+    assert n3.raft.is_trusted
+    assert n3.journal.last_index < n4.state.index
+    do(world, "elect n3; flow")
+    assert not n3.raft.leads
+
+
+def test_a_node_that_knows_its_cluster_does_not_recover_from_another(world):
+    world.begin()
+    n1, n2, n3, *_ = world.nodes.values()
+    do(world, "connect; elect n4; flow; round; crash n5; submit n4; flow; wipe n3; meet n3 n4; beat")
+    flow_until(world, lambda: n3.journal.durable_index)
+    do(world, "crash n4; restart n3")
+    start_empty(world, n1, n2)
+    do(world, "meet n1 n2; flow; elect n1")
+    flow_until(world, lambda: n1.raft.leads)
+    do(world, "hold n1 n2; wait n1 5000; hang_up n1 n2; meet n1 n2; flow; elect n1")  # Now its term is that of n3.
+    flow_until(world, lambda: n1.raft.leads)
+    do(world, "meet n1 n3; hold n2 n1; beat; flow; release n2 n1")
+    flow_until(world, lambda: n1.journal.commit_index >= 3)
+    do(world, "hold n2 n1; beat; flow")
+    assert (n3.raft.is_trusted, n3.journal.last_index) == (False, 1)
