@@ -12,8 +12,8 @@ from raftbook.client import connect
 _READ = {"decimal": Decimal, "flag": bool, "integer": int, "time": int, "text": str}
 
 
-def _exact(what, rows):
-    readers = [_READ[kind] for kind in kinds_of_columns(what).values()]
+def _exact(kinds, rows):
+    readers = [_READ[kind] for kind in kinds.values()]
     return Counter(
         tuple(
             None if value is None and read is not bool else read(value)
@@ -91,9 +91,12 @@ def assert_equals_exports(database, url, raftbook, api_key=None):
                 "history", "export", "--what", what, "--format", "jsonl", *(("--account", account) if account else ())
             ).splitlines()
         ]
-        names = [f'"{name}_ns"' if kind == "time" else f'"{name}"' for name, kind in kinds_of_columns(what).items()]
+        kinds = kinds_of_columns(what)
+        if what == "ledger":
+            del kinds["hold_reference"]
+        names = [f'"{name}_ns"' if kind == "time" else f'"{name}"' for name, kind in kinds.items()]
         copied = database.execute(f"SELECT {', '.join(names)} FROM {what}").fetchall()
-        assert _exact(what, copied) == _exact(what, (map(row.get, COLUMNS[what]) for row in exported)), what
+        assert _exact(kinds, copied) == _exact(kinds, (map(row.get, kinds) for row in exported)), what
         counts[what] = len(copied)
     held = {
         (account, asset): Decimal(balance) for account, asset, balance in database.execute("SELECT * FROM balances")

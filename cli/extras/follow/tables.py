@@ -78,6 +78,7 @@ class Missed(NamedTuple):
 
 
 _KINDS: Final = {what: kinds_of_columns(what) for what in COLUMNS}
+del _KINDS["ledger"]["hold_reference"]  # `transfers` has it, and a new column would stop logical subscribers.
 
 
 def _exported(what: str, key: str, *indexes: str) -> Table:
