@@ -190,9 +190,9 @@ class Commands(Connected):
     ) -> AsyncIterator[tuple[int, Report]]:
         """Submits any number of commands in order, and yields (position in the input, report) in the same order.
 
-        Up to `window` commands are in flight at once, in requests of up to `batch`. That is 250 by default, or up to
-        1,000 orders and payments if the server allows it. If their node fails, the client sends them to another one, as
-        `submit_many` does. A command's time limit counts from when it is first sent.
+        Up to `window` commands are in flight at once, in requests of up to `batch`. That is 250 by default, or 1,000
+        orders and payments, and fewer if a node allows fewer. If their node fails, the client sends them to another
+        one, as `submit_many` does. A command's time limit counts from when it is first sent.
 
         Raises OutcomeUnknownError if no command is executed for `stall_timeout_s`, or if a command with an unknown
         outcome is unsafe to resend. The error lists the positions without an answer. No command after the last of these

@@ -153,13 +153,7 @@ class ClusterConnection:
         size = batch_size(window, batch, self._max_batch)
         settings = CallSettings(Mode.PIPELINE, size, stall_timeout_s, stall_timeout_s, self.timeout_s)
         with self.submitting.planning(settings) as planner, self.leader as reported:
-            chosen = batch is not None
-            pipeline = Pipeline(self.submitting, planner, window, reported, self.own, self.filled, keeps_batch=chosen)
-            try:
-                yield pipeline
-            finally:
-                if pipeline.has_failed:
-                    self._max_batch = USUAL_BATCH  # The server's limit may have fallen.
+            yield Pipeline(self.submitting, planner, window, reported, self.own, self.filled, batch or USUAL_BATCH)
 
     async def needed_account(self, account: AccountLike = UNSET) -> str:
         name = await self.own.name(self.get) if account is UNSET else self.account(account)

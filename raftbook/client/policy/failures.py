@@ -66,6 +66,13 @@ def leaves_doubt(error: BaseException) -> bool:
     )
 
 
+def is_too_large(error: object) -> bool:
+    """Whether a node or a proxy has refused a whole request for its bytes, or for the number of its commands."""
+    if not isinstance(error, ProblemError):
+        return False
+    return error.status == 413 or (error.code == InvalidCommandError.code and " at a time" in error.detail)
+
+
 def cause_of(error: BaseException) -> str:
     is_worded = isinstance(error, RaftbookError | UnusableError) or error.args == (GIVE_UP,)
     return str(error) if is_worded else f"{type(error).__name__}: {error}"

@@ -10,9 +10,8 @@ from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, 
 from contextlib import suppress
 from functools import partial
 from itertools import islice, takewhile
+from numbers import Integral
 from typing import Final, cast
-
-from msgspec.structs import replace
 
 from raftbook.client.policy.failures import cause_of
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, may_serve_later
@@ -21,7 +20,7 @@ from raftbook.client.sending.own_account import Fill, OwnAccount
 from raftbook.client.sending.planner import ROUND_PAUSE_S, Planner
 from raftbook.client.sending.repeats import advice_for, is_duplicate
 from raftbook.client.sending.submitting import Submitting
-from raftbook.client.values.arguments import CommandLike, as_document, checked_commands, named_order_ids
+from raftbook.client.values.arguments import CommandLike, as_document, checked_commands, named_order_ids, shortened
 from raftbook.errors import OutcomeUnknownError, RaftbookError
 lazy from raftbook.client.values.documents import Report
 
@@ -35,10 +34,13 @@ _SHORT: Final = ("new", "cancel", "replace", "transfer", "deposit", "withdraw", 
 
 def batch_size(window: int, batch: int | None, max_batch: int = USUAL_BATCH) -> int:
     """Returns the most commands in a request. `max_batch` is the server's limit, and counts only without a `batch`."""
+    for name, count in ("window", window), ("batch", 1 if batch is None else batch):
+        if not isinstance(count, Integral):
+            raise TypeError(f"{name}: expected a whole number of commands, such as 100; got {shortened(count)}")
+    if window < 1:
+        raise ValueError(f"window: expected a number from 1 on; got {window}")
     if batch is None:
-        if window < 1:
-            raise ValueError(f"window: expected a number from 1 on; got {window}")
-        return min(window, max(USUAL_BATCH, min(LARGEST_BATCH, max_batch, window // 4)))
+        return min(window, max_batch, LARGEST_BATCH, max(USUAL_BATCH, window // 4))
     if not 1 <= batch <= window:
         raise ValueError(f"batch: expected a number from 1 to window ({window}); got {batch}")
     return batch
@@ -72,13 +74,11 @@ class Pipeline:
         on_report: Callable[[Report], None],
         own: OwnAccount,
         fill: Fill,
-        *,
-        keeps_batch: bool = False,
+        long_batch: int = USUAL_BATCH,
     ) -> None:
-        self._keeps_batch = keeps_batch
-        """Whether the caller has chosen the size. A default size shrinks at the first command that may be long."""
+        """From the first command on that may be long, a request has at most `long_batch` commands."""
         self._submitting, self._planner, self._sender, self._window = submitting, planner, planner.sender, window
-        self._on_report, self._own, self._fill = on_report, own, fill
+        self._on_report, self._own, self._fill, self._long_batch = on_report, own, fill, long_batch
         self.taken = 0
         """The number of commands that were taken from the input."""
         self._unanswered: deque[Outgoing] = deque()
@@ -95,7 +95,7 @@ class Pipeline:
 
         At most two batches may wait unsent, since the prices in queued orders go stale.
         """
-        return min(self._window - len(self._unanswered), 2 * self._planner.settings.batch - len(self._sender.unsent))
+        return min(self._window - len(self._unanswered), 2 * self._planner.batch - len(self._sender.unsent))
 
     @property
     def has_failed(self) -> bool:
@@ -111,7 +111,7 @@ class Pipeline:
         position, unanswered = 0, self._unanswered
         try:
             while unanswered or not feeder.done():
-                oldest = islice(unanswered, self._planner.settings.batch)
+                oldest = islice(unanswered, self._planner.batch)
                 if self._is_posting:
                     await self._changed.wait()
                 elif reported := list(takewhile(lambda command: command.report is not None, oldest)):
@@ -152,8 +152,8 @@ class Pipeline:
         document, settings = as_document(given), self._planner.settings
         if self._own.must_wait([document]):
             await retried(partial(self._fill, [document]), settings.wait_s)
-        if document.get("op") not in _SHORT and settings.batch > USUAL_BATCH and not self._keeps_batch:
-            self._planner.settings = replace(settings, batch=USUAL_BATCH)
+        if document.get("op") not in _SHORT:
+            self._planner.batch = min(self._planner.batch, self._long_batch)
         command = Outgoing(self._own.filled(document))
         while self.room <= 0 or self.has_failed:
             await self._changed.wait()

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from raftbook.client.policy.failures import HeldUpError, LostAnswerError, would_overtake
+from raftbook.client.policy.failures import HeldUpError, LostAnswerError, is_too_large, would_overtake
 from raftbook.client.policy.nodes import Nodes, another_may_serve, failure_of_all, is_throttled, is_wrong_cluster
 from raftbook.client.policy.pacing import busy_pause_s
 from raftbook.client.sending.numbering import Numbering
@@ -79,6 +79,8 @@ class Planner:
 
     def __init__(self, context: Context, numbering: Numbering | None, settings: CallSettings, began_at: float) -> None:
         self.sender, self.settings = Sender(context, settings.mode, numbering), settings
+        self.batch = settings.batch
+        """The most commands in a request. A pipeline halves it whenever a node refuses a request for its size."""
         self._nodes, self._clock, self._mode = context.nodes, context.clock, settings.mode
         self._deadline = began_at + settings.wait_s if settings.mode is Mode.CALL else inf
         """The time at which the open commands are given up.
@@ -128,7 +130,7 @@ class Planner:
         is_ahead = is_pipeline and not sender.is_probing
         if sender.sent and sender.rewind is None and not is_ahead:
             return None
-        if not (commands := sender.take(self.settings.batch)):
+        if not (commands := sender.take(self.batch)):
             return None
         request = self._request(commands, 0.0 if is_ahead else self.attempt_s, None)
         if is_pipeline and self._renewals < MAX_RENEWALS and not any(one.may_be_taken for one in commands):
@@ -141,7 +143,7 @@ class Planner:
         self.choose_node()
         followed = (one for one in self.sender.sent if one.phase is Phase.FOLLOWED)
         copies = ((submission_of(one.pending), one) for one in followed if one.pending)
-        for first, commands in runs_of(islice(copies, self.settings.batch)).items():
+        for first, commands in runs_of(islice(copies, self.batch)).items():
             return self._request(commands, min(ATTEMPT_WAIT_S, self.attempt_s), first)
         return None
 
@@ -162,6 +164,11 @@ class Planner:
         if isinstance(answer, HeldUpError):
             self._withdraw(request)
             return
+        if self._mode is Mode.PIPELINE and len(request.commands) > 1 and is_too_large(answer):
+            self.batch = min(self.batch, len(request.commands) // 2)
+            if is_post:
+                self._withdraw(request)
+            return
         if is_post:
             self._renewals, self._throttled_by = 0, None
         if request.url != sender.url:  # The sender has moved since. Do not blame its new node for this request.
@@ -176,7 +183,7 @@ class Planner:
             sender.give_up_batch(self._cause_of_delay())
 
     def _withdraw(self, request: PlannedRequest) -> None:
-        """Takes back a request that was not sent. Its commands are sent again with new time limits."""
+        """Takes back a request of which no node has taken a command. They are sent again with new time limits."""
         for command in request.commands:
             command.phase = Phase.WAITING
         self._renewals += 1

@@ -224,10 +224,18 @@ class TestPipelines:
             batch_size(2, batch)
 
     @pytest.mark.parametrize(
-        ("window", "max_batch", "size"),
-        [(4_000, 10, 250), (4_000, 600, 600), (40_000, 4_096, 1_000), (500, 4_096, 250), (100, 4_096, 100)],
+        ("window", "batch", "said"),
+        [(2.5, None, "window: .* 2.5"), (None, None, "window: .* None"), ("9", 1, "window: "), (9, 2.5, "batch: ")],
     )
-    def test_the_default_batch_fits_the_window_and_exceeds_250_only_if_the_server_allows(self, window, max_batch, size):
+    def test_the_window_and_the_batch_size_must_be_integers(self, window, batch, said):
+        with pytest.raises(TypeError, match=said):
+            batch_size(window, batch)
+
+    @pytest.mark.parametrize(
+        ("window", "max_batch", "size"),
+        [(4_000, 10, 10), (4_000, 600, 600), (40_000, 4_096, 1_000), (500, 4_096, 250), (100, 4_096, 100)],
+    )
+    def test_the_default_batch_fits_the_window_and_the_limit_of_the_server(self, window, max_batch, size):
         assert batch_size(window, None, max_batch) == size
 
     async def test_a_stalled_pipeline_fills_its_window_and_lists_the_commands_in_doubt(self):

@@ -16,6 +16,7 @@ from raftbook.client.sending.submitting import Submitting
 from raftbook.errors import BusyError, InvalidCommandError, ProblemError, UnreachableError
 from tests.client.commands import new, numbered
 from tests.client.two_nodes import PATIENCE_S, two_nodes
+from tests.support.sample_orders import ACME
 
 
 def noted(monkeypatch, owner, name):
@@ -63,6 +64,7 @@ async def test_the_input_of_a_pipeline_may_reuse_one_dict(client):
     [
         ({}, "cancel", [400]),
         ({"max_commands_per_request": 300}, "cancel", [300, 100]),
+        ({"max_commands_per_request": 150}, "cancel", [150, 150, 100]),
         ({"max_body_bytes": 256_000}, "cancel", [250, 150]),
         ({}, "transfer_list", [250, 150]),
     ],
@@ -74,20 +76,40 @@ async def test_a_pipeline_sends_short_commands_in_batches_as_large_as_the_node_a
     assert [len(one.commands) for one in requests if one.follows is None] == sizes
 
 
+@pytest.mark.parametrize(("rate", "max_batch"), [(20, 250), (600, 600)])
+async def test_a_rate_limit_lowers_the_batch_size_to_250_at_most(rate, max_batch):
+    async with two_nodes(address_requests_per_s=rate) as nodes, raftbook.RaftbookClient(nodes.first) as client:
+        assert (await client.cluster())["max_batch"] == max_batch
+
+
 async def test_a_pipeline_keeps_the_batch_size_that_its_caller_has_chosen(client, monkeypatch):
     requests = noted(monkeypatch, Submitting, "_over_http")
     assert len([one async for one in client.pipeline([{"op": "cancel_all", "account": "ann"}] * 400, batch=400)]) == 400
     assert [len(one.commands) for one in requests if one.follows is None] == [400]
 
 
-async def test_after_a_failed_pipeline_the_next_one_does_not_rely_on_the_limit_of_the_server():
-    cancels = [{"op": "cancel", "account": "ann", "order_id": 1}] * 400
-    async with two_nodes(max_commands_per_request=300) as nodes, raftbook.RaftbookClient(nodes.first) as client:
-        await client.cluster()
-        client._connection._max_batch = 1_000  # As before the operator lowered it.
-        with pytest.raises(ProblemError, match="at most 300"):
-            await anext(client.pipeline(cancels))
-        assert len([one async for one in client.pipeline(cancels)]) == 400
+@pytest.mark.parametrize("limits", [{"max_commands_per_request": 30}, {"max_body_bytes": 8_192}])
+@pytest.mark.parametrize("lost", ["before the first request", "after the first report"])
+async def test_a_pipeline_goes_on_in_smaller_requests_at_a_node_with_a_lower_limit(limits, lost):
+    async with two_nodes(limits) as nodes, raftbook.RaftbookClient(nodes.urls) as client:
+        await client.add_instrument(ACME)
+        if lost == "before the first request":
+            nodes.kill_first()
+        orders = []
+        async for _, report in client.pipeline(numbered(600), window=250):
+            nodes.kill_first()
+            orders.append(report["order"])
+    assert [one["client_order_id"] for one in orders] == [one["client_order_id"] for one in numbered(600)]
+    assert [one["order_id"] for one in orders] == [*range(1, 601)]
+
+
+async def test_a_pipeline_fails_at_a_single_command_that_is_too_large():
+    commands, answered = [new("a"), new("b"), new("c", label="x" * 9_000), new("d")], []
+    async with two_nodes(max_body_bytes=8_192) as nodes, raftbook.RaftbookClient(nodes.first) as client:
+        await client.add_instrument(ACME)
+        with pytest.raises(ProblemError, match="larger than 8192 bytes"):
+            [answered.append(position) async for position, _ in client.pipeline(commands)]
+        assert (answered, len(await client.orders(account="alice"))) == ([0, 1], 2)
 
 
 def test_a_blocking_pipeline_switches_threads_once_per_batch_and_not_once_per_order(served, monkeypatch):

@@ -99,7 +99,7 @@ class Cluster(TypedDict):
 
     `account_limits` are those of the venue. From feature level 6 on, a None in them means an unfinished upgrade.
 
-    `max_batch` commands of 1 KB fit into one request, and into one second of the rate limits.
+    `max_batch` commands of 1 KB fit into one request. Above 250, they also fit into one second of the rate limits.
 
     `fix_sessions` is there if FIX is enabled, or if there are sessions.
 

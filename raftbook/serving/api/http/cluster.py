@@ -312,7 +312,8 @@ def cluster_document(node_service: Node, *, sees_all: bool) -> dict[str, Any]:
 
 def _max_batch(config: Config) -> int:
     limits, rates = config.limits, filter(None, (config.key_requests_per_s, config.address_requests_per_s))
-    return min(limits.max_commands_per_request, limits.max_body_bytes // 1024, *rates)
+    by_rates = [max(250, rate) for rate in rates]  # A rate limit refuses no batch; it only delays the next one.
+    return min(limits.max_commands_per_request, limits.max_body_bytes // 1024, *by_rates)
 
 
 def _conflicts(node_service: Node) -> dict[str, object]:
