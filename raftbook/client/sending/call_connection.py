@@ -152,7 +152,7 @@ class CallConnection:
         for call in connection.waiting.values():
             call.waited_s += STEP_S
             # A busy program has few steps, but its promises use the loop's time. After a step, the socket was read.
-            limit_s = call.request.timeout_s if silent_s >= call.waited_s else call.request.patience_s
+            limit_s = call.request.timeout_s if silent_s >= call.waited_s else call.request.max_timeout_s
             is_overdue = call.waited_s >= STEP_S and now >= call.sent_at + limit_s
             is_late = silent_s >= SUSPECT_S or (silent_s >= STEP_S and now >= call.sent_at + SUSPECT_S)
             if is_overdue or min(call.waited_s, silent_s) >= call.request.timeout_s:

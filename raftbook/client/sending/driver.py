@@ -485,8 +485,8 @@ class Driver:
         if sender.leaving is not None:
             self.connection.leave(str(sender.leaving))
         elif sender.has_backlog:
-            if sender.rewind is not None and sender.rewind.reason:
-                self._problem = sender.rewind.reason
+            if sender.resend is not None and sender.resend.reason:
+                self._problem = sender.resend.reason
             self._has_work.set()
 
     def _heard(self, report: Report, *, is_own: bool) -> None:

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
-from typing import Final
+from typing import Final, TypeGuard
 
 from raftbook.client.policy.failures import cause_of
+from raftbook.client.sending.numbering import Numbering
 from raftbook.client.sending.repeats import Submission, advice_for, may_be_repeated, submission_of
 from raftbook.client.values.arguments import Forwarded, named_order_ids
 from raftbook.errors import OutcomeUnknownError
@@ -25,17 +26,22 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     """
     if "not_after" not in document and "valid_for_s" not in document:
         return {**document, "not_after": now_ns + int(LIFETIME_S * 1e9)}
-    if (own := value_of_field(document.get("not_after"))) is not None:
+    not_after = value_of_field(document.get("not_after"))
+    if not_after is not None:
         # `not_after` may still be raw JSON, from a file or an instance. If so, replace it with the decoded number.
-        is_raw = type(own) is int and own is not document["not_after"]
-        return {**document, "not_after": own} if is_raw else document
+        is_raw = type(not_after) is int and not_after is not document["not_after"]
+        return {**document, "not_after": not_after} if is_raw else document
     given = value_of_field(document.get("valid_for_s"))
     life_s = LIFETIME_S if given is None else given
-    if isinstance(life_s, bool) or not isinstance(life_s, (int, float)) or not 0 < life_s <= MAX_VALID_FOR_S:
+    if not _is_lifetime(life_s):
         return document
     sent = {**document, "not_after": now_ns + int(life_s * 1e9)}
     sent.pop("valid_for_s", None)
     return sent
+
+
+def _is_lifetime(value: object) -> TypeGuard[float]:
+    return isinstance(value, (int, float)) and not isinstance(value, bool) and 0 < value <= MAX_VALID_FOR_S
 
 
 def is_definite(report: Report) -> bool:
@@ -49,8 +55,8 @@ class Phase(Enum):
     """It has them, and waits to be sent or resent."""
     IN_FLIGHT = auto()
     """A copy was sent, and has no answer yet."""
-    FOLLOWED = auto()
-    """A copy is pending at a node, and the client asks for its report."""
+    PENDING = auto()
+    """A node has taken a copy, and the client polls for its report."""
 
 
 class Outgoing:
@@ -87,6 +93,16 @@ class Outgoing:
     def is_repeatable(self) -> bool:
         return self.stamp is not None or may_be_repeated(self.document)
 
+    def prepare(
+        self, numbering: Numbering | None, now_ns: int, wait_s: float, after: int = 0, *, sets_time_limit: bool = True
+    ) -> None:
+        """Gives a new command its time limit, and a stamp that outlasts `wait_s`. A forwarded one keeps its stamp."""
+        self.phase = Phase.WAITING
+        if sets_time_limit:
+            self.document = with_not_after(self.given, now_ns)
+        if not self.is_forwarded:
+            self.stamp = None if numbering is None else numbering.next_stamp(self.document, now_ns, wait_s, after)
+
     def note(self, report: Report) -> None:
         """Remembers what a pending or skipped report says about its copies."""
         if report["status"] == "skipped":
@@ -94,17 +110,18 @@ class Outgoing:
             self.misses += report.get("reason") == "not_held"
         elif report["status"] == "pending":
             self.pending = report
-            if self.stamp is None and (copy := submission_of(report)) not in self.copies:
-                self.copies += (copy,)
+            if self.stamp is None and submission_of(report) not in self.copies:
+                self.copies += (submission_of(report),)
 
 
 def runs_of(copies: Iterable[tuple[Submission, Outgoing]]) -> dict[Submission, list[Outgoing]]:
     """Groups copies with consecutive sequences, which one request can ask about. The key is the first copy."""
     runs: dict[Submission, list[Outgoing]] = {}
     by_next: dict[Submission, list[Outgoing]] = {}
-    for copy, command in copies:
-        run = by_next[copy[0], copy[1] + 1] = by_next.pop(copy, []) or runs.setdefault(copy, [])
+    for (origin, sequence), command in copies:
+        run = by_next.pop((origin, sequence), None) or runs.setdefault((origin, sequence), [])
         run.append(command)
+        by_next[origin, sequence + 1] = run
     return runs
 
 
@@ -124,7 +141,8 @@ def outcome_unknown(commands: Sequence[Outgoing], cause: str) -> OutcomeUnknownE
     """Returns the error that lists those of the commands that have no report."""
     undecided = [position for position, command in enumerate(commands) if command.report is None]
     documents = [commands[position].document for position in undecided]
-    latest = max((end for one in documents if isinstance(end := one.get("not_after"), int)), default=None)
+    limits = [document.get("not_after") for document in documents]
+    latest = max((limit for limit in limits if isinstance(limit, int)), default=None)
     until = "" if latest is None else f" They may still be executed until log time has passed {latest} (ns)."
     return OutcomeUnknownError(
         f"{len(undecided)} of {len(commands)} command(s) have no definite answer ({cause}), so they may "

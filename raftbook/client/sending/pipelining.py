@@ -1,6 +1,6 @@
 """Sends many commands in order, without waiting for each answer.
 
-Three tasks share a Planner: one reads the input, one posts batches, and one asks for pending reports. The window
+Three tasks share a Planner: one reads the input, one posts batches, and one polls for pending reports. The window
 limits the commands whose reports were not yielded yet, so a slow cluster or a slow consumer slows down the input.
 """
 
@@ -107,7 +107,7 @@ class Pipeline:
         """Yields lists of (position, report) in the order of `commands`."""
         feeder = asyncio.create_task(self._feed(checked_commands(commands)))
         feeder.add_done_callback(lambda _: self._wake())
-        tasks = [asyncio.create_task(self._repeat(step)) for step in (self._post, self._submitting.follow_next)]
+        tasks = [asyncio.create_task(self._repeat(step)) for step in (self._post, self._submitting.poll_next)]
         position, unanswered = 0, self._unanswered
         try:
             while unanswered or not feeder.done():

@@ -21,7 +21,7 @@ class Answer(StrEnum):
     TOO_EARLY = "`too_early`"
     NOT_HELD = "`not_held`"
     TOO_LATE = "`too_late`"
-    OF_ANOTHER = "the report of another order"
+    OTHER_ORDER = "the report of another order"
     COPY_REFUSED = "a rejected copy"
     LOST = "lost"
     UNAVAILABLE = "unavailable"
@@ -41,23 +41,27 @@ class Doubt(StrEnum):
 
 
 class Step(StrEnum):
+    """The action that the sender takes after an answer."""
+
     REPORT = "report"
-    FOLLOW = "follow"
-    REWIND = "rewind"
+    POLL = "poll"
+    RESEND = "resend"
     PAUSE = "pause"
-    MOVE = "move"
+    FAIL_OVER = "fail over"
     DROP_STAMP = "drop the stamp"
     RENAME = "rename"
     GIVE_UP = "give up"
 
 
 class Case(StrEnum):
+    """A condition under which a rule takes another step."""
+
     ONCE = "in `submit_once`"
     SESSION = "in a session"
     FORWARDED = "if forwarded"
     FORWARDED_IN_DOUBT = "if forwarded and in doubt"
     IN_DOUBT = "if in doubt"
-    REWINDING = "if a rewind is planned"
+    RESEND_PLANNED = "if a resend is planned"
     ANOTHER_MAY_HOLD = "until each node was asked"
 
 
@@ -71,35 +75,37 @@ class Rule(NamedTuple):
 
 RULES: Final = {
     Answer.DEFINITE: Rule(Doubt.AS_BEFORE, Step.REPORT),
-    Answer.PENDING: Rule(Doubt.YES, Step.FOLLOW, ((Case.ONCE, Step.REPORT), (Case.SESSION, Step.MOVE))),
-    Answer.PENDING_IN_PARTS: Rule(Doubt.YES, Step.MOVE, ((Case.ONCE, Step.REPORT),)),
+    Answer.PENDING: Rule(Doubt.YES, Step.POLL, ((Case.ONCE, Step.REPORT), (Case.SESSION, Step.FAIL_OVER))),
+    Answer.PENDING_IN_PARTS: Rule(Doubt.YES, Step.FAIL_OVER, ((Case.ONCE, Step.REPORT),)),
     Answer.TOO_EARLY: Rule(
         Doubt.AS_BEFORE,
-        Step.REWIND,
+        Step.RESEND,
         (
-            (Case.REWINDING, Step.REWIND),  # The rewind may send the missing command.
+            (Case.RESEND_PLANNED, Step.RESEND),  # The resend may send the missing command.
             (Case.FORWARDED_IN_DOUBT, Step.GIVE_UP),  # This report would suggest that no copy has run.
             (Case.FORWARDED, Step.REPORT),
         ),
     ),
-    Answer.NOT_HELD: Rule(Doubt.YES, Step.GIVE_UP, ((Case.ANOTHER_MAY_HOLD, Step.MOVE), (Case.FORWARDED, Step.REPORT))),
+    Answer.NOT_HELD: Rule(
+        Doubt.YES, Step.GIVE_UP, ((Case.ANOTHER_MAY_HOLD, Step.FAIL_OVER), (Case.FORWARDED, Step.REPORT))
+    ),
     Answer.TOO_LATE: Rule(Doubt.YES, Step.GIVE_UP, ((Case.FORWARDED, Step.REPORT),)),
-    Answer.OF_ANOTHER: Rule(Doubt.YES, Step.RENAME),
+    Answer.OTHER_ORDER: Rule(Doubt.YES, Step.RENAME),
     Answer.COPY_REFUSED: Rule(Doubt.YES, Step.GIVE_UP),
-    Answer.LOST: Rule(Doubt.YES, Step.MOVE),
-    Answer.UNAVAILABLE: Rule(Doubt.AS_BEFORE, Step.MOVE),
+    Answer.LOST: Rule(Doubt.YES, Step.FAIL_OVER),
+    Answer.UNAVAILABLE: Rule(Doubt.AS_BEFORE, Step.FAIL_OVER),
     Answer.BUSY: Rule(Doubt.AS_BEFORE, Step.PAUSE),
     Answer.STAMP_REFUSED: Rule(
-        Doubt.AS_BEFORE, Step.DROP_STAMP, ((Case.IN_DOUBT, Step.MOVE), (Case.FORWARDED, Step.GIVE_UP))
+        Doubt.AS_BEFORE, Step.DROP_STAMP, ((Case.IN_DOUBT, Step.FAIL_OVER), (Case.FORWARDED, Step.GIVE_UP))
     ),
     Answer.FINAL_REFUSAL: Rule(Doubt.NO, Step.GIVE_UP),
     Answer.REFUSAL: Rule(Doubt.AS_BEFORE, Step.GIVE_UP),
     Answer.FAULT: Rule(Doubt.YES, Step.GIVE_UP),
 }
 
-_OF_SKIPPED: Final[Mapping[object, Answer]] = {"too_early": Answer.TOO_EARLY, "not_held": Answer.NOT_HELD}
-_OF_ORDERS: Final = frozenset({"new", "cancel", "replace"})
-_OF_LISTS: Final = frozenset({"new_list"})
+_SKIP_REASONS: Final[Mapping[object, Answer]] = {"too_early": Answer.TOO_EARLY, "not_held": Answer.NOT_HELD}
+_ORDER_OPS: Final = frozenset({"new", "cancel", "replace"})
+_LIST_OPS: Final = frozenset({"new_list"})
 
 
 def kind_of_report(report: Report, command: Outgoing) -> Answer:
@@ -107,13 +113,13 @@ def kind_of_report(report: Report, command: Outgoing) -> Answer:
     if status == "pending":
         return Answer.PENDING_IN_PARTS if report.get("origin") is None else Answer.PENDING
     if status == "skipped":
-        return _OF_SKIPPED.get(report.get("reason"), Answer.TOO_LATE)
+        return _SKIP_REASONS.get(report.get("reason"), Answer.TOO_LATE)
     if command.stamp is None:
         # A rejection from outside the log concerns only this copy. An earlier one may have run.
         if command.may_be_taken and not (report.get("log_index") or report["events"]):
             return Answer.COPY_REFUSED
     elif not command.is_forwarded and names_another_order(report, command.document):
-        return Answer.OF_ANOTHER
+        return Answer.OTHER_ORDER
     return Answer.DEFINITE
 
 
@@ -137,7 +143,7 @@ def error_of(kind: Answer, answer: Report | BaseException, url: str) -> BaseExce
     match kind:
         case Answer.PENDING | Answer.PENDING_IN_PARTS:
             return UnreachableError(f"{url} did not execute a command in time")
-        case Answer.OF_ANOTHER:
+        case Answer.OTHER_ORDER:
             return LostAnswerError("a copy of this process has used the same stamp for another command")
         case Answer.COPY_REFUSED:
             return LostAnswerError(f"{url} refused a copy: {answer.get('detail')}")
@@ -149,15 +155,17 @@ def names_another_order(report: Report, document: Mapping[str, object]) -> bool:
     """Returns whether the report cannot be that of this command, judged by the order that each of them names."""
     order, orders = report.get("order"), report.get("orders")
     if orders:
-        order, ops = orders[0], _OF_LISTS
+        order, ops = orders[0], _LIST_OPS
     elif order:
-        ops = _OF_ORDERS
+        ops = _ORDER_OPS
     else:
         return False
-    if isinstance(op := document.get("op"), str) and op not in ops:
+    op = document.get("op")
+    if isinstance(op, str) and op not in ops:
         return True
     for field in ("client_order_id", "client_list_id", "account", "order_id"):
+        sent, reported = document.get(field), order.get(field)
         # Compare only values of the same type. The node converts others, such as a number given as a name.
-        if field in document and (own := document[field]) != order.get(field) and type(own) is type(order.get(field)):
+        if type(sent) is type(reported) and sent != reported:
             return True
     return False

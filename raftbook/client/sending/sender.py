@@ -29,7 +29,7 @@ MAX_WAIT_S: Final = 60.0
 RETRY_S: Final = 0.25
 """The pause before a session sends commands to its instance again, after the venue has not executed them."""
 PROBE_SIZE: Final = 250
-"""The most commands in doubt in one request, from a move until a command is executed.
+"""The most commands in doubt in one request, from a failover until a command is executed.
 
 Each copy gets a report too, and nodes keep a limited number of reports. Too many copies could evict the first reports.
 """
@@ -60,13 +60,17 @@ class Context(NamedTuple):
     takes_stamps: Callable[[str], bool]
     outcomes: Outcomes | None = None
 
+    def may_stamp(self, numbering: Numbering | None, url: str, now: float) -> bool:
+        """Whether new commands for the node at `url` get stamps."""
+        return numbering is not None and not numbering.is_paused(now) and self.takes_stamps(url)
 
-class Rewind(Struct, gc=False):
+
+class Resend(Struct, gc=False):
     """The plan to send the open commands again, oldest first, from the time `at` on."""
 
     at: float
-    drops_pending: bool = False
-    """Whether it includes the followed commands. Otherwise it waits for their reports."""
+    includes_pending: bool = False
+    """Whether it includes the pending commands. Otherwise it waits for their reports."""
     renews: bool = False
     """Whether the commands get new time limits and stamps, since a delay must not use those up.
 
@@ -97,14 +101,14 @@ class Sender:
         self.url = context.nodes.current
         self.leaving: BaseException | None = None
         """The error that makes the sender leave the node at `url`, or None. Call `arrive` at the next node."""
-        self.rewind: Rewind | None = None
+        self.resend: Resend | None = None
         self.round = 0
-        """The number of rewinds so far."""
+        """The number of resends so far."""
         self.is_probing = False
-        """True from a move until a command of a batch is executed."""
+        """True from a failover until a command of a batch is executed."""
         self.failure: BaseException | None = None
         """The error with which a batch was given up. No command may be added afterwards."""
-        self._longest_wait_s = 0.0
+        self._longest_wait_s, self._sets_time_limits = 0.0, mode in (Mode.CALL, Mode.PIPELINE)
         self._window, self._open_orders = Window(), OpenOrders()
         """These two limit only a session. A node accepts or refuses a batch as a whole."""
 
@@ -119,23 +123,24 @@ class Sender:
     @property
     def has_backlog(self) -> bool:
         """Whether commands wait to be sent or resent. If so, call `take` again after an answer."""
-        return self.rewind is not None or bool(self.unsent)
+        return self.resend is not None or bool(self.unsent)
 
     @property
     def pause_s(self) -> float | None:
-        """The seconds until the rewind. None if none is planned, or if it must wait for answers."""
-        if self.rewind is None or self.awaits_answers:
+        """The seconds until the resend. None if none is planned, or if it must wait for answers."""
+        if self.resend is None or self.awaits_answers:
             return None
-        return max(0.0, self.rewind.at - self.context.clock())
+        return max(0.0, self.resend.at - self.context.clock())
 
     @property
     def awaits_answers(self) -> bool:
-        """Whether a rewind must wait for a command that is in flight or followed."""
+        """Whether a resend must wait for a command that is in flight or pending."""
         if self.mode is Mode.SESSION:  # Its commands without stamps have no order to keep.
             return any(one.phase is Phase.IN_FLIGHT and one.stamp is not None for one in self.sent)
-        drops = self.rewind is not None and self.rewind.drops_pending
+        includes_pending = self.resend is not None and self.resend.includes_pending
         return any(
-            one.phase is Phase.IN_FLIGHT or (one.phase is Phase.FOLLOWED and not (drops and one.is_repeatable))
+            one.phase is Phase.IN_FLIGHT
+            or (one.phase is Phase.PENDING and not (includes_pending and one.is_repeatable))
             for one in self.sent
         )
 
@@ -152,15 +157,14 @@ class Sender:
 
         Without a `limit`, it returns as many as the window has room for. That is infinite unless a node was busy.
         """
-        if self.leaving is not None or (self.rewind is not None and self.pause_s != 0):
+        if self.leaving is not None or (self.resend is not None and self.pause_s != 0):
             return []
-        if self.rewind is not None:
-            self._carry_out(self.rewind)
-        context, numbering, unsent = self.context, self.numbering, self.unsent
+        if self.resend is not None:
+            self._carry_out(self.resend)
+        context, now, unsent = self.context, self.context.clock(), self.unsent
         limit = self._window.size - len(self.sent) if limit is None else limit
-        is_refused = numbering is not None and context.clock() < numbering.unstamped_until
-        if is_refused or not context.takes_stamps(self.url):
-            numbering = None
+        numbering = self.numbering if context.may_stamp(self.numbering, self.url, now) else None
+        is_refused = self.numbering is not None and self.numbering.is_paused(now)
         taken: list[Outgoing] = []
         now_ns, previous = context.log_time_ns(), next(reversed(self.sent), None)
         while unsent and len(taken) < limit:
@@ -173,26 +177,21 @@ class Sender:
                 if previous is not None and not self._may_follow(command, previous, len(taken)):
                     break
                 self._put_in_flight(command, previous)
-                taken.append(previous := command)
+                taken.append(command)
+                previous = command
             unsent.popleft()
         return taken
 
     def _prepare(self, command: Outgoing, previous: Outgoing | None, numbering: Numbering | None, now_ns: int) -> None:
         """Gives a new command its time limit and its stamp. A session sets the time limit itself."""
-        command.phase = Phase.WAITING
-        if self.mode is Mode.CALL or self.mode is Mode.PIPELINE:
-            command.document = with_not_after(command.given, now_ns)
-        if command.is_forwarded:
-            return
-        command.stamp = None
-        if numbering is not None:
-            if previous is None and self.mode is Mode.CALL and len(self.unsent) > 1:
-                # Let this stamp outlast all time limits of the call, so that its commands fit into one request.
-                ends = [end for one in self.unsent if type(end := one.given.get("not_after")) is int]
-                longest_s = min(max(ends, default=0) - now_ns, MAX_AHEAD_NS) / 1e9
-                self._longest_wait_s = max(self._longest_wait_s, longest_s)
-            after = 0 if previous is None else numbering.number
-            command.stamp = numbering.next_stamp(command.document, now_ns, self._longest_wait_s, after)
+        begins_call = previous is None and self.mode is Mode.CALL and len(self.unsent) > 1
+        if begins_call and numbering is not None and not command.is_forwarded:
+            # Let this stamp outlast all time limits of the call, so that its commands fit into one request.
+            limits = [one.given.get("not_after") for one in self.unsent]
+            latest_ns = max((limit for limit in limits if type(limit) is int), default=0)
+            self._longest_wait_s = max(self._longest_wait_s, min(latest_ns - now_ns, MAX_AHEAD_NS) / 1e9)
+        after = 0 if previous is None or numbering is None else numbering.number
+        command.prepare(numbering, now_ns, self._longest_wait_s, after, sets_time_limit=self._sets_time_limits)
 
     def _may_follow(self, command: Outgoing, previous: Outgoing, taken_count: int) -> bool:
         """Whether `command` may be sent while `previous` has no outcome, after so many others in the same request."""
@@ -225,7 +224,7 @@ class Sender:
         if command.stamp is None:
             self._open_orders.count(command.document, -1)
 
-    # Answers: IN_FLIGHT or FOLLOWED -> WAITING, FOLLOWED, or an outcome.
+    # Answers: IN_FLIGHT or PENDING -> WAITING, PENDING, or an outcome.
 
     def answered(self, command: Outgoing, answer: Report | BaseException) -> None:
         """Looks the answer up in the table, and takes its step."""
@@ -248,17 +247,17 @@ class Sender:
         match step:
             case Step.REPORT:
                 self._finish(command, answer)
-            case Step.FOLLOW:
-                command.phase = Phase.FOLLOWED
-            case Step.REWIND:
-                self.plan_rewind().drops_pending = True
+            case Step.POLL:
+                command.phase = Phase.PENDING
+            case Step.RESEND:
+                self.plan_resend().includes_pending = True
             case Step.PAUSE:
                 self._pause(cast("ProblemError", answer))
-            case Step.MOVE:
-                self._move(command, error_of(kind, answer, self.url))
+            case Step.FAIL_OVER:
+                self._fail_over(command, error_of(kind, answer, self.url))
             case Step.DROP_STAMP:
                 cast("Numbering", self.numbering).note_refusal(self.context.clock())
-                self.plan_rewind()
+                self.plan_resend()
             case Step.RENAME:
                 if self.numbering and command.stamp and command.stamp.sender == self.numbering.name:
                     self.numbering.rename()
@@ -296,17 +295,17 @@ class Sender:
                 return command.is_forwarded and command.may_be_taken
             case Case.IN_DOUBT:
                 return command.may_be_taken
-            case Case.REWINDING:
-                return self.rewind is not None
+            case Case.RESEND_PLANNED:
+                return self.resend is not None
             case Case.ANOTHER_MAY_HOLD:
                 return command.misses < len(self.context.nodes)
 
     def _pause(self, problem: ProblemError) -> None:
-        if self.rewind is None:  # Otherwise each refusal would delay the rewind again.
-            self.plan_rewind(busy_pause_s(problem))
+        if self.resend is None:  # Otherwise each refusal would delay the resend again.
+            self.plan_resend(busy_pause_s(problem))
             self._window.narrow(len(self.sent))
 
-    def _move(self, command: Outgoing, error: BaseException) -> None:
+    def _fail_over(self, command: Outgoing, error: BaseException) -> None:
         is_repeatable = command.stamp is not None if self.mode is Mode.ONCE else command.is_repeatable
         is_unsafe, nodes = command.may_be_taken and not is_repeatable, self.context.nodes
         if self.mode is not Mode.SESSION:
@@ -315,41 +314,41 @@ class Sender:
             pass  # The session's other commands may be unsafe to resend too.
         elif nodes.is_instance and not nodes.is_gateway and self.leaving is None:
             # The instance does the failover itself. Leaving it would only trigger `cancel_on_disconnect`.
-            self.plan_rewind(RETRY_S).reason = str(error)
+            self.plan_resend(RETRY_S).reason = str(error)
         else:
             self.leave(error)
         if is_unsafe:
             self.give_up(command, error)
 
-    # Rewinding: FOLLOWED -> WAITING, and WAITING -> NEW.
+    # Resending: PENDING -> WAITING, and WAITING -> NEW.
 
-    def plan_rewind(self, pause_s: float = 0.0) -> Rewind:
-        """Plans a rewind after at least `pause_s`, and returns the plan."""
+    def plan_resend(self, pause_s: float = 0.0) -> Resend:
+        """Plans a resend after at least `pause_s`, and returns the plan."""
         at = self.context.clock() + pause_s
-        self.rewind = self.rewind or Rewind(at)
-        self.rewind.at = max(self.rewind.at, at)
-        return self.rewind
+        self.resend = self.resend or Resend(at)
+        self.resend.at = max(self.resend.at, at)
+        return self.resend
 
     def leave(self, reason: BaseException) -> None:
-        """Moves the whole client on to another node, and plans a rewind there."""
-        rewind, self.is_probing = self.plan_rewind(), True
+        """Moves the whole client on to another node, and plans a resend there."""
+        resend, self.is_probing = self.plan_resend(), True
         # A node that refuses new commands still executes those that it has. Then their reports are worth the wait.
-        rewind.drops_pending |= not isinstance(reason, ProblemError)
+        resend.includes_pending |= not isinstance(reason, ProblemError)
         if self.leaving is None:
-            self.leaving, rewind.at = reason, self.context.clock()
+            self.leaving, resend.at = reason, self.context.clock()
             self.context.nodes.move_on(self.url)
 
     def arrive(self, url: str) -> None:
         self.url, self.leaving = url, None
 
-    def _carry_out(self, rewind: Rewind) -> None:
-        self.rewind = None
+    def _carry_out(self, resend: Resend) -> None:
+        self.resend = None
         self.round += 1
         for command in [one for one in reversed(self.sent) if one.phase is not Phase.IN_FLIGHT]:
             self._remove_sent(command)
             command.phase = Phase.WAITING
             self.unsent.appendleft(command)
-        if rewind.renews and not any(command.may_be_taken for command in self.unsent):
+        if resend.renews and not any(command.may_be_taken for command in self.unsent):
             for command in self.unsent:
                 command.phase = Phase.NEW
 
@@ -405,7 +404,8 @@ def note_outcome(context: Context, command: Outgoing) -> None:
         if outcomes.doubts and command.stamp is not None and report.get("log_index"):
             outcomes.fence(command.stamp, report)
     elif command.is_in_doubt and command.document.get("op") != "cancel_after":
-        not_after = with_not_after(command.document, now_ns := context.log_time_ns()).get("not_after")
+        now_ns = context.log_time_ns()
+        not_after = with_not_after(command.document, now_ns).get("not_after")
         until_ns = not_after if isinstance(not_after, int) else now_ns + MAX_AHEAD_NS
         outcomes.forget_orphans(now_ns)
         outcomes.doubt(command.stamp, until_ns, command.document)

@@ -43,7 +43,7 @@ def context_of(http: HttpExchange, nodes: Nodes) -> Context:
     return Context(nodes, asyncio.get_running_loop().time, http.clock.now_ns, http.takes_stamps, http.outcomes)
 
 
-class _OfLoop(NamedTuple):
+class _LoopState(NamedTuple):
     """All that a call needs of its event loop and process. It is one value, since each lookup costs a system call."""
 
     context: Context
@@ -52,10 +52,10 @@ class _OfLoop(NamedTuple):
     process_id: int
 
 
-def _of_loop(
+def _loop_state(
     http: HttpExchange, nodes: Nodes, pending: PendingCommands, calls: PerLoop[CallConnections] | None
-) -> _OfLoop:
-    return _OfLoop(context_of(http, nodes), pending.slots.get(), None if calls is None else calls.get(), os.getpid())
+) -> _LoopState:
+    return _LoopState(context_of(http, nodes), pending.slots.get(), None if calls is None else calls.get(), os.getpid())
 
 
 class Submitting:
@@ -65,12 +65,12 @@ class Submitting:
         self, http: HttpExchange, nodes: Nodes, pending: PendingCommands, calls: PerLoop[CallConnections] | None = None
     ) -> None:
         self._http, self._nodes, self._pending = http, nodes, pending
-        self._of_loop = PerLoop(partial(_of_loop, http, nodes, pending, calls))
+        self._loop_state = PerLoop(partial(_loop_state, http, nodes, pending, calls))
 
     @contextmanager
     def planning(self, settings: CallSettings) -> Iterator[Planner]:
         """Lends a pipeline its Planner, with a sender name that no call uses meanwhile."""
-        context, _, _, process_id = self._of_loop.get()
+        context, _, _, process_id = self._loop_state.get()
         numbering = self._pending.take_numbering(process_id)
         planner = Planner(context, numbering, settings, context.clock())
         try:
@@ -87,7 +87,7 @@ class Submitting:
         Commands of `submit_once` get no stamps. They may still be pending after the call, and a later command with a
         higher stamp number could then keep them from ever running.
         """
-        context, slots, calls, process_id = self._of_loop.get()
+        context, slots, calls, process_id = self._loop_state.get()
         commands, is_call = [*map(Outgoing, documents)], settings.mode is Mode.CALL
         for command in commands:
             if "valid_for_s" in command.given and is_call:  # It counts from the call.
@@ -97,18 +97,21 @@ class Submitting:
         numbering = self._pending.take_numbering(process_id, name) if is_call else None
         call = Call(context, numbering, settings, commands, context.clock())
         try:
-            if self._pending.hold_up(self._nodes.current) or (request := call.first_request()) is None:
+            request = None if self._pending.hold_up(self._nodes.current) else call.first_request()
+            if request is None:
                 await self._drive(call, calls if is_call else None)
-            elif not call.ends_with(answer := await self._ask(request, settings, calls)):
-                await self._tell(call.planner, request, answer)
-                await self._drive(call, calls)
+            else:
+                answer = await self._send(request, settings, calls)
+                if not call.try_finish(answer):
+                    await self._on_answer(call.ensure_planner(), request, answer)
+                    await self._drive(call, calls)
             if call.failure is None:
                 slots.window.widen()
         except BaseException as error:
             if is_cancellation(error):
-                call.planner.sender.abandon()
+                call.ensure_planner().sender.abandon()
                 raise
-            call.planner.sender.give_up_batch(error)
+            call.ensure_planner().sender.give_up_batch(error)
         finally:
             if numbering is not None:
                 self._pending.give_back(numbering)
@@ -125,15 +128,16 @@ class Submitting:
         only_cancels = all(document.get("op") in _CANCELS for document in documents)
         if await slots.take(CANCEL_SLOT_WAIT_S if only_cancels else limit_s):
             return slots
-        if only_cancels and await (reserved := self._pending.slots_of_cancels.get()).take(limit_s):
+        reserved = self._pending.slots_of_cancels.get()
+        if only_cancels and await reserved.take(limit_s):
             return reserved
         raise no_slot(limit_s)
 
     async def _drive(self, call: Call, calls: CallConnections | None) -> None:
         """Sends the planner's requests until each command has its outcome."""
-        planner = call.planner
+        planner = call.ensure_planner()
         while not planner.sender.is_idle:
-            if not (await self.send_next(planner, calls) or await self.follow_next(planner)):
+            if not (await self.send_next(planner, calls) or await self.poll_next(planner)):
                 await asyncio.sleep(planner.sender.pause_s or 0.0)
         await self.fetch_earlier_copies(call.commands)
 
@@ -168,41 +172,42 @@ class Submitting:
                 reports = await self.call([cancel for _, cancel in batch], replace(settings, batch=len(batch)), name)
                 if all(one.get("reason") != "submission_expired" for one in reports):
                     batch = [one for one in batch if may_run_after(one[0], reports)]
-            if not (cancels := cancels + batch) or clock() > deadline:
+            cancels += batch
+            if not cancels or clock() > deadline:
                 return not cancels
             await asyncio.sleep(RETRY_S if batch else 0)
 
     def send_next(self, planner: Planner, calls: CallConnections | None = None) -> Awaitable[bool]:
         """Sends the next batch; a single command over `calls`. Its result is False if there is none to send now."""
-        if not planner.sender.is_idle and self._pending.hold_up(url := planner.choose_node()):
-            return self._hold(planner, url)
+        if not planner.sender.is_idle and self._pending.hold_up(planner.choose_node()):
+            return self._wait_for_earlier(planner, planner.sender.url)
         return self._exchange(planner, planner.next_post(), calls)
 
-    async def _hold(self, planner: Planner, url: str) -> bool:
+    async def _wait_for_earlier(self, planner: Planner, url: str) -> bool:
         """Waits until the node at `url` has executed the client's commands that are pending at other nodes."""
         if planner.sender.pause_s:
             return False
         outcome: bool | UnreachableError | ProblemError
         try:
-            await check_address(self._http, self._nodes, url, planner.hold_s + ANSWER_S)
-            outcome = await self._pending.wait_watching(url, planner.hold_s, self._nodes)
+            await check_address(self._http, self._nodes, url, planner.earlier_wait_s + ANSWER_S)
+            outcome = await self._pending.wait_watching(url, planner.earlier_wait_s, self._nodes)
         except (UnreachableError, ProblemError) as error:
             outcome = error
-        planner.was_held(outcome, has_majority=self._pending.has_majority)
+        planner.on_earlier_wait(outcome, has_majority=self._pending.has_majority)
         return True
 
-    async def follow_next(self, planner: Planner) -> bool:
-        """Asks for the oldest pending reports. Returns False if there are none."""
-        return await self._exchange(planner, planner.next_follow())
+    async def poll_next(self, planner: Planner) -> bool:
+        """Polls for the oldest pending reports. Returns False if there are none."""
+        return await self._exchange(planner, planner.next_poll())
 
     async def _exchange(
         self, planner: Planner, request: PlannedRequest | None, calls: CallConnections | None = None
     ) -> bool:
         if request is not None:
-            await self._tell(planner, request, await self._ask(request, planner.settings, calls))
+            await self._on_answer(planner, request, await self._send(request, planner.settings, calls))
         return request is not None
 
-    async def _ask(
+    async def _send(
         self, request: PlannedRequest, settings: CallSettings, calls: CallConnections | None
     ) -> list[Report] | Exception:
         """Sends a request, and returns its reports or its error."""
@@ -210,22 +215,26 @@ class Submitting:
         try:
             if nodes.needs_probe(url):
                 await check_address(http, nodes, url, request.timeout_s)
-            if calls is not None and len(request.commands) == 1 and (report := await calls[url].submit(request, nodes)):
-                return [report]
+            if calls is not None and len(request.commands) == 1:
+                report = await calls[url].submit(request, nodes)
+                if report:
+                    return [report]
             async with watching(http, nodes, url, interrupts=request.may_be_dropped):
                 return await self._over_http(request, settings.busy_s)
         except Exception as error:  # noqa: BLE001 (the planner decides)
             return error
 
-    async def _tell(self, planner: Planner, request: PlannedRequest, answer: list[Report] | Exception) -> None:
+    async def _on_answer(self, planner: Planner, request: PlannedRequest, answer: list[Report] | Exception) -> None:
         """Passes an answer to the planner, and to what the client's calls share."""
-        planner.heard(request, answer)
-        if isinstance(answer, ProblemError) and answer.status == 429 and (slots := self._pending.slots.get()).running:
-            slots.window.narrow(slots.running)
+        planner.on_answer(request, answer)
+        if isinstance(answer, ProblemError) and answer.status == 429:
+            slots = self._pending.slots.get()
+            if slots.running:
+                slots.window.narrow(slots.running)
         if isinstance(answer, Exception):
-            if request.follows is not None:
+            if request.polls is not None:
                 await asyncio.sleep(ROUND_PAUSE_S)
-        elif request.follows is None and planner.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
+        elif request.polls is None and planner.settings.mode is not Mode.CALL and request.commands[0].stamp is None:
             self._pending.note(request.url, request.commands)
 
     async def _over_http(self, request: PlannedRequest, busy_s: float = 0.0) -> list[Report]:
@@ -233,10 +242,10 @@ class Submitting:
 
         An error response after which posted commands may still run is raised as LostAnswerError.
         """
-        url, commands, wait_s, follows = request.url, request.commands, request.wait_s, request.follows
+        url, commands, wait_s, polls = request.url, request.commands, request.wait_s, request.polls
         parameters, ask = {"wait_s": f"{wait_s:.3f}"}, partial(self._http.request, url, timeout_s=request.timeout_s)
-        if follows is not None:
-            path = "/v1/submissions/{}/{}".format(*follows)
+        if polls is not None:
+            path = "/v1/submissions/{}/{}".format(*polls)
             answer = await ask("GET", path, {"count": str(len(commands)), **parameters}, busy_timeout_s=busy_s)
         else:
             parameters = parameters if wait_s > 0 else {"wait": "pending"}
@@ -244,7 +253,7 @@ class Submitting:
                 parameters["stamp"] = commands[0].stamp.text()
             body = encoded([command.document for command in commands])
             try:
-                answer = await ask("POST", "/v1/commands", parameters, body, leaves_by=request.leaves_by)
+                answer = await ask("POST", "/v1/commands", parameters, body, send_by=request.send_by)
             except ProblemError as problem:
                 raise lost_if_taken(url, problem) from problem.__cause__
         reports = cast("list[Report]", documents_of(answer))
@@ -259,12 +268,14 @@ class Submitting:
         It asks the current node, for at most FIRST_COPIES_S.
         """
         copies = ((copy, one) for one in commands if one.copies for copy in earlier_copies(one.copies, one.report))
-        if runs := runs_of(copies):
-            with suppress(Exception):  # After any failure, the commands keep the reports that they have.
-                async with asyncio.timeout(FIRST_COPIES_S):
-                    for first, run in runs.items():
-                        with suppress(UnreachableError, LostAnswerError, ProblemError):
-                            request = PlannedRequest(self._nodes.current, run, 0, FIRST_COPIES_S, first, 0)
-                            for command, report in zip(run, await self._over_http(request), strict=True):
-                                if command.report is not None and has_decided(report, command.report):
-                                    command.report = report
+        runs = runs_of(copies)
+        if not runs:
+            return
+        with suppress(Exception):  # After any failure, the commands keep the reports that they have.
+            async with asyncio.timeout(FIRST_COPIES_S):
+                for first, run in runs.items():
+                    with suppress(UnreachableError, LostAnswerError, ProblemError):
+                        request = PlannedRequest(self._nodes.current, run, 0, FIRST_COPIES_S, polls=first)
+                        for command, report in zip(run, await self._over_http(request), strict=True):
+                            if command.report is not None and has_decided(report, command.report):
+                                command.report = report

@@ -59,7 +59,7 @@ class Message:
     wait_s: float
     timeout_s: float
     on_answer: Callable[[list[Report] | RaftbookError], None]
-    follows: tuple[str, int] | None = None
+    polls: tuple[str, int] | None = None
     is_streamed: bool = False
     is_answered: bool = False
 
@@ -105,7 +105,7 @@ class ClientLink:
     def send(self, url: str, messages: Sequence[Message]) -> None:
         """Sends the messages to a node together: they share one delay or fault on the way there."""
         node = self._cluster.nodes[url]
-        if messages and messages[-1].copies and messages[-1].copies[0].stamp and not messages[-1].follows:
+        if messages and messages[-1].copies and messages[-1].copies[0].stamp and not messages[-1].polls:
             self._last_stamped = messages[-1]
         if not (node.is_running and node.is_serving):
             for message in messages:
@@ -193,7 +193,7 @@ class ClientLink:
     def _take(self, node: SimulatedNode, messages: Sequence[Message]) -> None:
         for message in messages:
             try:
-                first, errors = (message.follows, {}) if message.follows else self._enter(node, message)
+                first, errors = (message.polls, {}) if message.polls else self._enter(node, message)
             except RaftbookError as error:
                 self._reply(node, message, error)
             else:
@@ -262,7 +262,7 @@ class ClientLink:
 
 
 def _to_search(node: SimulatedNode, message: Message) -> list[int]:
-    return [] if message.follows else to_search(node.service, [copy.command for copy in message.copies])
+    return [] if message.polls else to_search(node.service, [copy.command for copy in message.copies])
 
 
 def _lost(node: SimulatedNode) -> LostAnswerError:

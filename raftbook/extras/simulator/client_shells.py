@@ -5,9 +5,10 @@ from functools import partial
 from typing import Final
 
 from raftbook.client.policy.failures import LostAnswerError
+from raftbook.client.sending.call import Call
 from raftbook.client.sending.numbering import Numbering
 from raftbook.client.sending.outgoing import Outgoing, with_not_after
-from raftbook.client.sending.planner import ROUND_PAUSE_S, CallSettings, PlannedRequest, Planner
+from raftbook.client.sending.planner import ROUND_PAUSE_S, CallSettings, PlannedRequest
 from raftbook.client.sending.sender import ANSWER_S, ATTEMPT_WAIT_S, Mode, Sender
 from raftbook.errors import RaftbookError, UnreachableError
 from raftbook.extras.simulator.client_link import ClientLink, Message, copy_of
@@ -16,22 +17,29 @@ lazy from raftbook.client.values.documents import Report
 TIMER_S: Final = 0.001
 """The time by which every simulated timer fires late."""
 
+type _Answer = list[Report] | RaftbookError
+
 
 class BatchShell:
-    """Runs the client library's Planner in virtual time. Calls `on_idle` whenever no command is outstanding."""
+    """Runs the client's Call and Planner in virtual time. Calls `on_idle` whenever no command is outstanding."""
 
     def __init__(
         self, link: ClientLink, numbering: Numbering | None, settings: CallSettings, on_idle: Callable[[], None]
     ) -> None:
-        self._link = link
-        self._planner = Planner(link.context, numbering, settings, link.context.clock())
-        self._sender = self._planner.sender
-        self._on_idle = on_idle
-        self._is_posting = self._is_following = self._is_canceled = False
+        self._link, self._on_idle = link, on_idle
+        self._call = Call(link.context, numbering, settings, [], link.context.clock())
+        self._is_posting = self._is_polling = self._is_canceled = False
 
     def add(self, commands: Sequence[Outgoing]) -> None:
-        if self._sender.failure is None:
-            self._planner.extend(commands)
+        """Starts the call with these commands. A pipeline may get more later."""
+        call = self._call
+        if not call.commands:
+            call.commands += commands
+            if request := call.first_request():
+                self._send(request, self._on_first_answer)
+                return
+        elif call.failure is None:
+            call.ensure_planner().extend(commands)
         self._step()
 
     def cancel(self) -> None:
@@ -40,35 +48,42 @@ class BatchShell:
         self._step()
 
     def _step(self) -> None:
-        sender = self._sender
+        planner = self._call.ensure_planner()
+        sender = planner.sender
         if sender.is_idle or self._is_canceled:
             self._on_idle()
             return
-        if not self._is_posting and (request := self._planner.next_post()):
+        if not self._is_posting and (request := planner.next_post()):
             self._is_posting = True
-            self._send(request)
-        if not self._is_following and (request := self._planner.next_follow()):
-            self._is_following = True
-            self._send(request)
+            self._send(request, self._on_answer)
+        if not self._is_polling and (request := planner.next_poll()):
+            self._is_polling = True
+            self._send(request, self._on_answer)
         if not self._is_posting and sender.pause_s is not None:
             self._link.after(sender.pause_s + TIMER_S, self._step)
 
-    def _send(self, request: PlannedRequest) -> None:
-        copies, heard = list(map(copy_of, request.commands)), partial(self._heard, request)
-        self._link.send(request.url, [Message(copies, request.wait_s, request.timeout_s, heard, request.follows)])
+    def _send(self, request: PlannedRequest, on_answer: Callable[[PlannedRequest, _Answer], None]) -> None:
+        copies, heard = list(map(copy_of, request.commands)), partial(on_answer, request)
+        self._link.send(request.url, [Message(copies, request.wait_s, request.timeout_s, heard, request.polls)])
 
-    def _heard(self, request: PlannedRequest, answer: list[Report] | RaftbookError) -> None:
+    def _on_first_answer(self, request: PlannedRequest, answer: _Answer) -> None:
+        if not self._is_canceled and self._call.try_finish(answer):
+            self._on_idle()
+        else:
+            self._on_answer(request, answer)
+
+    def _on_answer(self, request: PlannedRequest, answer: _Answer) -> None:
         if self._is_canceled:
             return
-        self._planner.heard(request, answer)
-        if request.follows is None:
+        self._call.ensure_planner().on_answer(request, answer)
+        if request.polls is None:
             self._is_posting = False
             self._step()
         else:
-            self._link.after(ROUND_PAUSE_S if isinstance(answer, RaftbookError) else 0.0, self._follow_again)
+            self._link.after(ROUND_PAUSE_S if isinstance(answer, RaftbookError) else 0.0, self._poll_again)
 
-    def _follow_again(self) -> None:
-        self._is_following = False
+    def _poll_again(self) -> None:
+        self._is_polling = False
         self._step()
 
 
@@ -120,7 +135,7 @@ class SessionShell:
         wait_s, heard = ATTEMPT_WAIT_S if command.is_repeatable else self._wait_s, partial(self._heard, command)
         return Message([copy_of(command)], wait_s, wait_s + ANSWER_S, heard, is_streamed=True)
 
-    def _heard(self, command: Outgoing, answer: list[Report] | RaftbookError) -> None:
+    def _heard(self, command: Outgoing, answer: _Answer) -> None:
         self._sender.answered(command, answer if isinstance(answer, RaftbookError) else answer[0])
         self._step()
 

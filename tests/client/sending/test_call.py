@@ -21,7 +21,7 @@ def described(request):
     if request is None:
         return None
     sent = [(one.document, one.stamp) for one in request.commands]
-    return request.url, sent, request.wait_s, request.timeout_s, request.patience_s, request.follows, request.round
+    return request.url, sent, request.wait_s, request.timeout_s, request.max_timeout_s, request.polls, request.round
 
 
 def story(answer, urls, wait_s, *, has_planner):
@@ -29,15 +29,15 @@ def story(answer, urls, wait_s, *, has_planner):
     world = World(urls)
     world.nodes.learn([])
     call = call_of(world, NEW, wait_s=wait_s)
-    request = call.planner.next_post() if has_planner else call.first_request()
+    request = call.ensure_planner().next_post() if has_planner else call.first_request()
     first, (command,) = described(request), call.commands
     world.now += 2
     world.nodes.move_on("a")
-    if has_planner or not call.ends_with(answer):
-        call.planner.heard(request, answer)
+    if has_planner or not call.try_finish(answer):
+        call.ensure_planner().on_answer(request, answer)
     state = command.report, command.is_in_doubt, str(call.failure), world.nodes.current, world.numbering.name
     world.now += 1
-    return first, state, described(call.planner.next_post() or call.planner.next_follow())
+    return first, state, described(call.ensure_planner().next_post() or call.ensure_planner().next_poll())
 
 
 @pytest.mark.parametrize(("urls", "wait_s"), [("abc", 6), ("a", 6), ("a", inf), ("abc", 0.5), ("abc", -1)])
@@ -56,7 +56,7 @@ def test_a_lone_command_is_sent_and_resent_as_by_a_planner(answer, urls, wait_s)
 def test_a_lone_command_is_in_doubt_if_its_call_ends_before_the_first_answer():
     call = call_of(World(), NEW)
     call.first_request()
-    assert [one.is_in_doubt for one in call.planner.sender.open_commands] == [True]
+    assert [one.is_in_doubt for one in call.ensure_planner().sender.open_commands] == [True]
 
 
 def test_batches_and_commands_without_a_stamp_of_their_own_begin_with_a_planner():

@@ -538,7 +538,7 @@ class TestWebSocketOrderEntry:
         )
 
         async def submit(answer, stamp=STAMP, wait_s=0.5):
-            request = PlannedRequest(N1, [outgoing(new("a"), stamp=stamp)], wait_s, 2, None, 0, 3)
+            request = PlannedRequest(N1, [outgoing(new("a"), stamp=stamp)], wait_s, 2, max_timeout_s=3)
             call = asyncio.create_task(calls[N1].submit(request, venue.nodes))
             await moment()
             if socket.sent:
@@ -582,7 +582,7 @@ class TestWebSocketOrderEntry:
         calls = CallConnections(venue.http)
 
         def submit():
-            request = PlannedRequest(N1, [outgoing(new("a"), stamp=STAMP)], 0.5, 1, None, 0, patience_s=3)
+            request = PlannedRequest(N1, [outgoing(new("a"), stamp=STAMP)], 0.5, 1, max_timeout_s=3)
             return asyncio.create_task(calls[N1].submit(request, venue.nodes))
 
         assert await submit() is None

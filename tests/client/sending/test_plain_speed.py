@@ -73,7 +73,7 @@ async def test_a_pipeline_sends_short_commands_in_batches_as_large_as_the_node_a
     requests = noted(monkeypatch, Submitting, "_over_http")
     async with two_nodes(**limits) as nodes, raftbook.RaftbookClient(nodes.first) as client:
         assert len([one async for one in client.pipeline([{"op": op, "account": "ann", "order_id": 1}] * 400)]) == 400
-    assert [len(one.commands) for one in requests if one.follows is None] == sizes
+    assert [len(one.commands) for one in requests if one.polls is None] == sizes
 
 
 @pytest.mark.parametrize(("rate", "max_batch"), [(20, 250), (600, 600)])
@@ -85,7 +85,7 @@ async def test_a_rate_limit_lowers_the_batch_size_to_250_at_most(rate, max_batch
 async def test_a_pipeline_keeps_the_batch_size_that_its_caller_has_chosen(client, monkeypatch):
     requests = noted(monkeypatch, Submitting, "_over_http")
     assert len([one async for one in client.pipeline([{"op": "cancel_all", "account": "ann"}] * 400, batch=400)]) == 400
-    assert [len(one.commands) for one in requests if one.follows is None] == [400]
+    assert [len(one.commands) for one in requests if one.polls is None] == [400]
 
 
 @pytest.mark.parametrize("limits", [{"max_commands_per_request": 30}, {"max_body_bytes": 8_192}])

@@ -50,7 +50,7 @@ def after(mode, *answers, documents=(NEW,), has_stamps=True, urls="abc", batch=1
 
 def next_request(world):
     world.now += world.sender.pause_s or 0
-    return world.planner.next_post() or world.planner.next_follow()
+    return world.planner.next_post() or world.planner.next_poll()
 
 
 def next_move(world):
@@ -58,7 +58,7 @@ def next_move(world):
     if world.sender.is_idle:
         return str(world.sender.failure or "done")
     request = next_request(world)
-    return f"{'ask' if request.follows else 'post'} {request.url}"
+    return f"{'ask' if request.polls else 'post'} {request.url}"
 
 
 class TestRequests:
@@ -80,7 +80,7 @@ class TestRequests:
         self, mode, has_stamps, answers, times_s, may_be_dropped
     ):
         request = next_request(after(mode, *answers, has_stamps=has_stamps))
-        assert (request.wait_s, request.timeout_s, request.patience_s) == times_s
+        assert (request.wait_s, request.timeout_s, request.max_timeout_s) == times_s
         assert request.may_be_dropped == may_be_dropped
 
     @pytest.mark.parametrize("mode", [CALL, PIPELINE])
@@ -92,7 +92,7 @@ class TestRequests:
     @pytest.mark.parametrize("mode", [CALL, ONCE, PIPELINE])
     def test_only_pipeline_mode_sends_concurrent_requests_and_renews_command_deadlines(self, mode):
         planner = after(mode, documents=[NEW, NEW], batch=1).planner
-        assert (planner.next_post().leaves_by is not None) == (mode is PIPELINE)
+        assert (planner.next_post().send_by is not None) == (mode is PIPELINE)
         assert (planner.next_post() is not None) == (mode is PIPELINE)
 
     @pytest.mark.parametrize(("number", "until", "size"), [(2, 0, 2), (3, 0, 1), (2, 1, 1)])
@@ -110,14 +110,14 @@ class TestRequests:
 
     def test_the_sender_polls_the_reports_of_one_batch_at_a_time(self):
         world = after(PIPELINE, [report("pending", 1)], [report("pending", 2)], documents=[NEW, NEW], batch=1)
-        request = world.planner.next_follow()
-        assert (request.follows, request.commands) == (("n1.1", 1), world.commands[:1])
+        request = world.planner.next_poll()
+        assert (request.polls, request.commands) == (("n1.1", 1), world.commands[:1])
 
     def test_the_sender_does_not_poll_for_a_command_that_it_resends(self):
         planner = after(CALL, "pending").planner
-        assert planner.next_follow() is None
+        assert planner.next_poll() is None
         assert planner.next_post() is not None
-        assert planner.next_follow() is None
+        assert planner.next_poll() is None
 
     @pytest.mark.parametrize(("answers", "move"), [([], "post b"), (["pending"], "ask a")])
     def test_a_pipeline_does_not_switch_nodes_while_a_command_is_pending(self, answers, move):
@@ -221,17 +221,17 @@ class TestFailures:
 
     def test_a_late_answer_to_a_superseded_request_is_ignored(self):
         world = after(PIPELINE, LOST)
-        world.planner.heard(old := next_request(world), LOST)
+        world.planner.on_answer(old := next_request(world), LOST)
         next_request(world)
-        world.planner.heard(old, FORBIDDEN)
+        world.planner.on_answer(old, FORBIDDEN)
         assert world.sender.failure is None
 
     def test_a_late_error_from_the_previous_node_causes_no_second_failover(self):
         world = after(PIPELINE, "pending", documents=[NEW, NEW], batch=1)
-        post, follow = world.planner.next_post(), world.planner.next_follow()
-        world.planner.heard(follow, DOWN)
+        post, poll = world.planner.next_post(), world.planner.next_poll()
+        world.planner.on_answer(poll, DOWN)
         assert world.planner.choose_node() == "b"
-        world.planner.heard(post, LOST)
+        world.planner.on_answer(post, LOST)
         assert (str(world.sender.leaving), next_move(world)) == ("a has failed", "post b")
 
 
@@ -252,12 +252,12 @@ class TestTimeLimits:
 
     @pytest.mark.parametrize("before", [[], [HELD_UP, BUSY]])
     def test_a_response_from_a_node_resets_the_count_of_deadline_extensions(self, before):
-        assert next_request(after(PIPELINE, *before, *[HELD_UP] * (MAX_RENEWALS - 1))).leaves_by is not None
+        assert next_request(after(PIPELINE, *before, *[HELD_UP] * (MAX_RENEWALS - 1))).send_by is not None
 
 
 class TestWaitForEarlierCommands:
     def test_the_wait_for_earlier_pending_commands_has_a_time_limit_in_every_send_mode(self):
-        assert [after(mode).planner.hold_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
+        assert [after(mode).planner.earlier_wait_s for mode in (CALL, PIPELINE, ONCE)] == [2, 2, 10]
 
     @pytest.mark.parametrize(
         ("mode", "waited_s", "outcome", "has_majority", "move"),
@@ -276,23 +276,23 @@ class TestWaitForEarlierCommands:
         self, mode, waited_s, outcome, has_majority, move
     ):
         world = after(mode, waited_s)
-        world.planner.was_held(outcome, has_majority=has_majority)
+        world.planner.on_earlier_wait(outcome, has_majority=has_majority)
         assert next_move(world) == str(move)
 
     def test_the_sender_records_why_it_leaves_a_node_without_a_majority(self):
         planner = after(CALL).planner
-        planner.was_held(False, has_majority=False)
+        planner.on_earlier_wait(False, has_majority=False)
         assert str(planner.sender.leaving) == str(would_overtake())
 
     def test_an_error_while_waiting_for_earlier_commands_counts_as_a_node_failure(self):
         planner = after(CALL, urls="a").planner
-        planner.was_held(DOWN, has_majority=True)
+        planner.on_earlier_wait(DOWN, has_majority=True)
         assert planner.sender.leaving is planner.sender.failure is DOWN
 
     def test_the_default_deadline_excludes_the_time_spent_waiting_for_earlier_commands(self):
         world = after(PIPELINE)
-        world.planner.was_held(True, has_majority=True)
-        assert next_request(world).patience_s == 16
+        world.planner.on_earlier_wait(True, has_majority=True)
+        assert next_request(world).max_timeout_s == 16
         world = after(CALL, DOWN, 2)
-        world.planner.was_held(True, has_majority=True)
+        world.planner.on_earlier_wait(True, has_majority=True)
         assert next_request(world).commands[0].document["not_after"] == 7 * SECOND

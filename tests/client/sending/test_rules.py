@@ -27,7 +27,7 @@ LOST = LostAnswerError("it broke")
 NO_STAMP = ProblemError(409, "stamp_refused", "too many senders")
 
 
-def outcome(*answers, mode=Mode.CALL, document=ORDER, has_stamps=True, plans_rewind=False):
+def outcome(*answers, mode=Mode.CALL, document=ORDER, has_stamps=True, plans_resend=False):
     """Gives one answer to each copy of a command. Returns what the last one has led to."""
     nodes, numbering, command = Nodes([*"abc"]), Numbering(count(1).__next__), Outgoing(document)
     sender = Sender(Context(nodes, float, int, lambda _: has_stamps), mode, numbering)
@@ -35,13 +35,13 @@ def outcome(*answers, mode=Mode.CALL, document=ORDER, has_stamps=True, plans_rew
     for answer in answers:
         sender.arrive(nodes.current)
         assert sender.take() == [command]
-        if plans_rewind:
-            sender.plan_rewind()
+        if plans_resend:
+            sender.plan_resend()
         sender.answered(command, answer)
     effects = {
         "has that report": command.report is answers[-1],
         "has failed": command.error is not None,
-        "is followed": command.phase is Phase.FOLLOWED,
+        "is polled": command.phase is Phase.PENDING,
         "has a new name": numbering.name != 1,
         "goes to the next node": nodes.current != sender.url,
         "is resent later": bool(sender.pause_s),
@@ -57,7 +57,7 @@ def row(*answers, leads_to, **setting):
 
 ROWS = {
     (Answer.DEFINITE, None): row(ACCEPTED, leads_to="has that report"),
-    (Answer.PENDING, None): row(PENDING, leads_to="is followed, may be taken"),
+    (Answer.PENDING, None): row(PENDING, leads_to="is polled, may be taken"),
     (Answer.PENDING, Case.ONCE): row(PENDING, mode=Mode.ONCE, leads_to="has that report, may be taken"),
     (Answer.PENDING, Case.SESSION): row(PENDING, mode=Mode.SESSION, leads_to="goes to the next node, may be taken"),
     (Answer.PENDING_IN_PARTS, None): row(PENDING | {"origin": None}, leads_to="goes to the next node, may be taken"),
@@ -65,8 +65,8 @@ ROWS = {
         PENDING | {"origin": None}, mode=Mode.ONCE, leads_to="has that report, may be taken"
     ),
     (Answer.TOO_EARLY, None): row(TOO_EARLY, leads_to="is resent at once"),
-    (Answer.TOO_EARLY, Case.REWINDING): row(
-        TOO_EARLY, document=FORWARDED, plans_rewind=True, leads_to="is resent at once"
+    (Answer.TOO_EARLY, Case.RESEND_PLANNED): row(
+        TOO_EARLY, document=FORWARDED, plans_resend=True, leads_to="is resent at once"
     ),
     (Answer.TOO_EARLY, Case.FORWARDED_IN_DOUBT): row(
         LOST, TOO_EARLY, document=FORWARDED, leads_to="has failed, may be taken"
@@ -79,7 +79,7 @@ ROWS = {
     ),
     (Answer.TOO_LATE, None): row(TOO_LATE, leads_to="has failed, may be taken"),
     (Answer.TOO_LATE, Case.FORWARDED): row(TOO_LATE, document=FORWARDED, leads_to="has that report, may be taken"),
-    (Answer.OF_ANOTHER, None): row(
+    (Answer.OTHER_ORDER, None): row(
         ACCEPTED | {"order": {"client_order_id": "a2"}}, leads_to="has failed, has a new name, may be taken"
     ),
     (Answer.COPY_REFUSED, None): row(

@@ -38,7 +38,7 @@ def test_a_resent_command_keeps_its_sequence_number_and_deadline(world):
     assert world.step(LOST) == ("a", [(1, 0), (2, 1), (3, 2)])
     limits = [(one.document["not_after"], one.stamp.until) for one in commands]
     assert world.step("accepted pending pending") == ("b", [(1, 0), (2, 1), (3, 2)])
-    assert world.step("pending pending") == ("b", "follow"), "a node that makes progress is not left"
+    assert world.step("pending pending") == ("b", "poll"), "a node that makes progress is not left"
     assert world.step("accepted accepted") == ("c", [(2, 0), (3, 2)])
     assert limits == [(one.document["not_after"], one.stamp.until) for one in commands]
 
@@ -71,7 +71,7 @@ def test_an_unstamped_batch_is_resent_only_up_to_the_first_command_that_is_unsaf
 def test_a_pending_command_that_is_unsafe_to_resend_is_polled_instead(world, document):
     world.has_stamps = False
     world.call(document)
-    assert [world.step("pending") for _ in range(3)] == [("a", [None]), ("b", "follow"), ("b", "follow")]
+    assert [world.step("pending") for _ in range(3)] == [("a", [None]), ("b", "poll"), ("b", "poll")]
     assert (world.sender.is_idle, world.nodes.current) == (True, "b")
 
 
@@ -199,12 +199,12 @@ def test_a_report_for_the_wrong_order_is_discarded(world, document, named):
 def test_an_unsent_batch_gets_new_deadlines_but_a_resent_batch_does_not(world):
     (command,) = world.call(NEW, mode=Mode.PIPELINE)
     request = world.planner.next_post()
-    assert request.leaves_by == HELD_UP_S
+    assert request.send_by == HELD_UP_S
     world.now = 20
-    world.planner.heard(request, HeldUpError(""))
+    world.planner.on_answer(request, HeldUpError(""))
     world.step(LOST)
     world.now = 22
-    assert world.planner.next_post().leaves_by is None
+    assert world.planner.next_post().send_by is None
     assert command.document["not_after"] == 25 * 10**9
 
 
@@ -212,7 +212,7 @@ def test_the_deadline_of_a_delayed_batch_is_extended_a_limited_number_of_times(w
     world.call(NEW, mode=Mode.PIPELINE)
     for _ in range(MAX_RENEWALS):
         world.step(HeldUpError(""))
-    assert world.planner.next_post().leaves_by is None
+    assert world.planner.next_post().send_by is None
 
 
 def test_after_a_sender_id_rollover_the_next_command_waits_for_its_predecessor(world):
@@ -311,7 +311,7 @@ def test_a_command_completes_once_despite_later_answers(world):
 
 
 FINAL = ProblemError(400, "malformed", "no", members={"is_final": True})
-OF_ANOTHER = report("accepted") | {"order": {"client_order_id": "a2"}}
+OTHER_ORDER = report("accepted") | {"order": {"client_order_id": "a2"}}
 FORWARDED = Forwarded(NEW, Stamp(9, 1, 0, 0))
 
 
@@ -329,9 +329,9 @@ FORWARDED = Forwarded(NEW, Stamp(9, 1, 0, 0))
         (NEW, True, [report("pending"), report("too_late")], "a answered too_late to a copy", True),
         (NEW, True, [report("not_held")] * 2, "leaves: a answered not_held to a copy", True),
         (NEW, True, [LOST, AT_ADMISSION], "rejected", False),
-        (NEW, True, [OF_ANOTHER], "a copy of this process has used the same stamp for another command", True),
+        (NEW, True, [OTHER_ORDER], "a copy of this process has used the same stamp for another command", True),
         (NEW, False, [NO_STAMP], "too many senders", False),
-        (NEW, False, [OF_ANOTHER], "accepted", False),
+        (NEW, False, [OTHER_ORDER], "accepted", False),
         (NEW, False, [AT_ADMISSION], "rejected", False),
         (NEW, False, [LOST, AT_ADMISSION], "a refused a copy: no", True),
         (NEW, False, [LOST, AT_ADMISSION | {"log_index": 7}], "rejected", False),
@@ -339,7 +339,7 @@ FORWARDED = Forwarded(NEW, Stamp(9, 1, 0, 0))
         (REPLACE, False, [DOWN], "leaves: it is down", False),
         (REPLACE, False, [LOST], "it broke", True),
         (FORWARDED, True, [NO_STAMP], "too many senders", False),
-        (FORWARDED, True, [OF_ANOTHER], "accepted", False),
+        (FORWARDED, True, [OTHER_ORDER], "accepted", False),
         (FORWARDED, True, [report("too_late")], "skipped", False),
         (FORWARDED, True, [report("too_early")], "skipped", False),
         (FORWARDED, True, [LOST, report("too_early")], "a answered too_early to a copy", True),
@@ -422,7 +422,7 @@ def test_commands_are_stamped_if_the_target_node_supports_stamps(world):
 def test_a_colliding_sender_id_is_replaced_only_once(world):
     sender = world.session(NEW, NEW)
     for command in sender.take():
-        sender.answered(command, OF_ANOTHER)
+        sender.answered(command, OTHER_ORDER)
     assert world.numbering.name == 2
 
 

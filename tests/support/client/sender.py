@@ -49,12 +49,12 @@ class World:
     def step(self, answer):
         """Answers the next request with an error, or with one report for each word. Returns what was asked."""
         self.now += self.sender.pause_s or 0
-        request = self.planner.next_post() or self.planner.next_follow()
-        asked = request.url, "follow" if request.follows else stamps(request.commands)
+        request = self.planner.next_post() or self.planner.next_poll()
+        asked = request.url, "poll" if request.polls else stamps(request.commands)
         if isinstance(answer, str):
             self.now += request.wait_s * ("pending" in answer)
             answer = [report(word, sequence) for sequence, word in enumerate(answer.split(), 1)]
-        self.planner.heard(request, answer)
+        self.planner.on_answer(request, answer)
         return asked
 
 
