@@ -24,7 +24,7 @@ class Numbering:
         self._new_name, self.owner = new_name, owner
         self.name = new_name()
         self.number = self.until = 0
-        self._paused_until = -inf
+        self.unstamped_until = -inf
 
     def next_stamp(self, document: Mapping[str, object], now_ns: int, wait_s: float, after: int = 0) -> Stamp:
         """Returns a stamp with the next number. It outlasts the caller's wait and the time limit by MARGIN_NS.
@@ -42,9 +42,6 @@ class Numbering:
         self.number += 1
         return Stamp(self.name, self.number, after, self.until)
 
-    def is_paused(self, now: float) -> bool:
-        return now < self._paused_until
-
     def rename(self) -> None:
         self.name = self._new_name()
         self.number = self.until = 0
@@ -52,4 +49,4 @@ class Numbering:
     def note_refusal(self, now: float) -> None:
         """Pauses the stamps, and takes a new name. The old name's `until` may be too far ahead, and never falls."""
         self.rename()
-        self._paused_until = now + UNSTAMPED_S
+        self.unstamped_until = now + UNSTAMPED_S

@@ -15,6 +15,7 @@ lazy from raftbook.client.values.documents import Report
 
 LIFETIME_S: Final = 5.0
 """The default time limit of a command, as on the nodes."""
+_LIFETIME_NS: Final = int(LIFETIME_S * 1e9)
 
 
 def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, object]:
@@ -25,7 +26,7 @@ def with_not_after(document: Mapping[str, object], now_ns: int) -> Mapping[str, 
     is left as it is, so that the node reports the error.
     """
     if "not_after" not in document and "valid_for_s" not in document:
-        return {**document, "not_after": now_ns + int(LIFETIME_S * 1e9)}
+        return {**document, "not_after": now_ns + _LIFETIME_NS}
     not_after = value_of_field(document.get("not_after"))
     if not_after is not None:
         # `not_after` may still be raw JSON, from a file or an instance. If so, replace it with the decoded number.

@@ -10,8 +10,7 @@ from collections.abc import AsyncGenerator, AsyncIterable, Awaitable, Callable, 
 from contextlib import suppress
 from functools import partial
 from itertools import islice, takewhile
-from numbers import Integral
-from typing import Final, cast
+from typing import Final, SupportsIndex, cast
 
 from raftbook.client.policy.failures import cause_of
 from raftbook.client.policy.nodes import asked_pause_s, is_passing_fault, may_serve_later
@@ -34,8 +33,9 @@ _SHORT: Final = ("new", "cancel", "replace", "transfer", "deposit", "withdraw", 
 
 def batch_size(window: int, batch: int | None, max_batch: int = USUAL_BATCH) -> int:
     """Returns the most commands in a request. `max_batch` is the server's limit, and counts only without a `batch`."""
-    for name, count in ("window", window), ("batch", 1 if batch is None else batch):
-        if not isinstance(count, Integral):
+    counts: dict[str, object] = {"window": window, "batch": 1 if batch is None else batch}
+    for name, count in counts.items():
+        if not isinstance(count, SupportsIndex):
             raise TypeError(f"{name}: expected a whole number of commands, such as 100; got {shortened(count)}")
     if window < 1:
         raise ValueError(f"window: expected a number from 1 on; got {window}")

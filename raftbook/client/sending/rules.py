@@ -164,8 +164,7 @@ def names_another_order(report: Report, document: Mapping[str, object]) -> bool:
     if isinstance(op, str) and op not in ops:
         return True
     for field in ("client_order_id", "client_list_id", "account", "order_id"):
-        sent, reported = document.get(field), order.get(field)
         # Compare only values of the same type. The node converts others, such as a number given as a name.
-        if type(sent) is type(reported) and sent != reported:
+        if field in document and (own := document[field]) != order.get(field) and type(own) is type(order.get(field)):
             return True
     return False

@@ -62,7 +62,7 @@ class Context(NamedTuple):
 
     def may_stamp(self, numbering: Numbering | None, url: str, now: float) -> bool:
         """Whether new commands for the node at `url` get stamps."""
-        return numbering is not None and not numbering.is_paused(now) and self.takes_stamps(url)
+        return numbering is not None and now >= numbering.unstamped_until and self.takes_stamps(url)
 
 
 class Resend(Struct, gc=False):
@@ -164,7 +164,7 @@ class Sender:
         context, now, unsent = self.context, self.context.clock(), self.unsent
         limit = self._window.size - len(self.sent) if limit is None else limit
         numbering = self.numbering if context.may_stamp(self.numbering, self.url, now) else None
-        is_refused = self.numbering is not None and self.numbering.is_paused(now)
+        is_refused = self.numbering is not None and now < self.numbering.unstamped_until
         taken: list[Outgoing] = []
         now_ns, previous = context.log_time_ns(), next(reversed(self.sent), None)
         while unsent and len(taken) < limit:

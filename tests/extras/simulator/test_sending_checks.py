@@ -40,6 +40,19 @@ def test_a_retry_after_a_lost_answer_gets_the_original_report(cluster, commands)
     check_calls(cluster.checks, [Call(Mode.CALL, commands)])
 
 
+@pytest.mark.parametrize(("loses_report", "copies", "is_planned"), [(False, 1, False), (True, 2, True)])
+def test_a_simulated_lone_command_gets_a_planner_only_after_a_lost_answer(cluster, loses_report, copies, is_planned):
+    link, numbering = ClientLink(cluster, "alice"), Numbering(count(1).__next__)
+    for loses_reports in (False, loses_report):  # The first call learns that the nodes take stamps.
+        link.loses_next_reports, command = loses_reports, Traced("lone", CancelAll("alice"))
+        shell = BatchShell(link, numbering, CallSettings(Mode.CALL, 1, 6.0, 1.0, 1.0), lambda: None)
+        shell.add([command])
+        cluster.run_for(0.5)
+    assert command.report["status"] == "accepted"
+    assert (len(command.taken), shell._call._planner is not None) == (copies, is_planned)
+    check_calls(cluster.checks, [Call(Mode.CALL, [command])])
+
+
 FALSE_ACCOUNTS = {
     "ran more than once": lambda both: both[0].taken.update(both[1].taken),
     "ran before an earlier command": lambda both: both.reverse(),
