@@ -107,10 +107,11 @@ class VoterSide:
     def tick(self) -> None:
         """Asks for votes if no leader was heard in time. Call it only while this member does not lead."""
         if self._awaits_disk:
-            # An election that waits for this member's own disk has not failed. The voters' disks may take as long.
+            # An election that waits for this member's own disk has not failed. A candidate's voters need as long again.
+            # The timeouts must also differ by whole syncs, or the same rivals would split the votes each time.
             self.postpone_election()
-            if self._core.role == CANDIDATE:
-                self.election_at += self._disk.last_sync_s
+            syncs = self._random.uniform(0.0, 2.0) + (1 if self._core.role == CANDIDATE else 0)
+            self.election_at += syncs * self._disk.last_sync_s
         self._awaits_disk = self._journal.is_writing_vote and self._core.leader is None
         if self._clock() >= self.election_at and not self._is_learning_founders:
             self.postpone_election()
