@@ -89,6 +89,8 @@ class FollowerSide:
 
         Without a list of voters, that leader must be a founder. If it is not, this member has the wrong founders.
         """
+        if self._collected is not None:
+            return None  # That snapshot will replace the log, and may be of another cluster.
         for known in self._leaders.values():
             is_counted = self._electorate.is_listed or known.leader in self._electorate.voters
             if known.term == self._core.term and is_counted and known.has_renewed(self._core.applied_index):
@@ -129,7 +131,8 @@ class FollowerSide:
             return
         self._follow(peer, append.term)
         if isinstance(review, Verified):
-            self._core.append(peer, append.term, review.previous, review.commit_index, review.entries)
+            self._core.append(peer, append.term, review.previous, review.entries)
+            known.commit(review.commit_index)
             self._electorate.follow_list()
         self._answer_append(peer, index, next_index, success=success)
 
@@ -137,7 +140,7 @@ class FollowerSide:
         known = self._known_leader(peer, notice.term)
         if known is not None and notice.term == self._core.term and known.is_proven(self._electorate.voters):
             self._follow(peer, notice.term)
-            self._journal.committed(min(notice.commit_index, known.index))
+            known.commit(min(notice.commit_index, known.index))
 
     def _answer_append(self, peer: str, index: int, next_index: int, *, success: bool) -> None:
         """Replies once the log is on disk. `index` is the last matching index or, on failure, the rejected one."""
@@ -201,7 +204,7 @@ class FollowerSide:
         if is_held:
             # The log already has everything that the snapshot covers. Keep the log, since this member may have
             # acknowledged later entries.
-            self._journal.committed(chunk.index)
+            known.commit(chunk.index)
             self._answer_append(peer, chunk.index, chunk.index + 1, success=True)
             return
         if self._collected is not None:

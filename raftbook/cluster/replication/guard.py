@@ -63,6 +63,8 @@ class KnownLeader:
         """The verified index. An append is accepted only if its previous entry is at or before it."""
         self.end_index: int | None = None
         """The end of the leader's log at its first append. Any later entry was proposed after this process started."""
+        self._commit_index = 0
+        """The last index to which this leader has raised our commit index."""
         self._log = log
         self.skip_committed()
 
@@ -81,9 +83,19 @@ class KnownLeader:
         """
         return self.index >= self._log.commit_index or self.leader in voters
 
+    def commit(self, index: int) -> None:
+        """Commits this log up to `index`, as this leader says."""
+        if index > self._log.commit_index:
+            self._commit_index = index
+            self._log.committed(index)
+
     def has_renewed(self, index: int) -> bool:
-        """Whether the committed entry `index` is of this leader's term, and was proposed after this process started."""
-        return self.end_index is not None and index > self.end_index and self._log.term_at(index) == self.term
+        """Whether this leader has proposed the committed entry `index` after this process started.
+
+        The entry's term does not prove that, since a leader of another cluster may have the same term.
+        """
+        log, is_new = self._log, self.end_index is not None and index > self.end_index
+        return is_new and self._commit_index == log.commit_index and log.term_at(index) == self.term
 
     def review_append(
         self, previous: tuple[int, int], leader_commit_index: int, entries: Sequence[tuple[int, bytes]]

@@ -147,18 +147,13 @@ class RaftCore:
         self._core._SyncObj__onMessageReceived(self._node(peer), {"type": "response_vote", "term": term})
 
     def append(
-        self,
-        peer: str,
-        term: int,
-        previous: tuple[int, int],
-        commit_index: int,
-        entries: Sequence[tuple[bytes, int, int]],
+        self, peer: str, term: int, previous: tuple[int, int], entries: Sequence[tuple[bytes, int, int]]
     ) -> None:
         """Follow `peer`, truncate the log after `previous` (index, term), append `entries` (command, index, term)."""
         message = {
             "type": "append_entries",
             "term": term,
-            "commit_index": commit_index,
+            "commit_index": 0,  # `KnownLeader.commit` raises it.
             "prevLogIdx": previous[0],
             "prevLogTerm": previous[1],
             "entries": entries,

@@ -45,6 +45,13 @@ def start_empty(world, *nodes):
         node.start()
 
 
+def lead_second_cluster_in_term_2(world, n1):
+    do(world, "meet n1 n2; flow; elect n1")
+    flow_until(world, lambda: n1.raft.leads)
+    do(world, "hold n1 n2; wait n1 5000; hang_up n1 n2; meet n1 n2; flow; elect n1")
+    flow_until(world, lambda: n1.raft.leads)
+
+
 @pytest.mark.parametrize("has_id", [True, False])
 def test_a_founder_elects_no_peer_that_it_met_empty_and_that_has_recovered_by_late_messages(world, monkeypatch, has_id):
     if not has_id:
@@ -75,11 +82,41 @@ def test_a_node_that_knows_its_cluster_does_not_recover_from_another(world):
     flow_until(world, lambda: n3.journal.durable_index)
     do(world, "crash n4; restart n3")
     start_empty(world, n1, n2)
-    do(world, "meet n1 n2; flow; elect n1")
-    flow_until(world, lambda: n1.raft.leads)
-    do(world, "hold n1 n2; wait n1 5000; hang_up n1 n2; meet n1 n2; flow; elect n1")  # Now its term is that of n3.
-    flow_until(world, lambda: n1.raft.leads)
+    lead_second_cluster_in_term_2(world, n1)
     do(world, "meet n1 n3; hold n2 n1; beat; flow; release n2 n1")
     flow_until(world, lambda: n1.journal.commit_index >= 3)
     do(world, "hold n2 n1; beat; flow")
     assert (n3.raft.is_trusted, n3.journal.last_index) == (False, 1)
+
+
+def test_a_leader_of_a_second_cluster_does_not_vouch_for_the_entries_of_the_first(world):
+    """Both lead term 2. Only n4 and the lost disks of n1 and n2 have the last commands."""
+    world.begin()
+    n1, n2, n3, n4, _ = world.nodes.values()
+    do(world, "connect; elect n4; flow; round; crash n3; crash n5; submit n4 8; flow")
+    start_empty(world, n1, n2)
+    lead_second_cluster_in_term_2(world, n1)
+    flow_until(world, lambda: n2.raft.leader == "n1")
+    do(world, "crash n1; hang_up n2 n1; meet n2 n4; beat")
+    flow_until(world, lambda: n2.journal.last_index >= n3.journal.last_index)
+    do(world, "hang_up n2 n4; crash n4; start n3; start n5; flow; report all; connect; flow")
+    assert n2.journal.last_index < n4.state.index
+    do(world, "elect n2; flow; elect n3; flow")
+    assert not [node for node in world.running if node.raft.leads], world.describe()
+
+
+def test_a_node_does_not_recover_from_a_second_cluster_while_it_installs_a_snapshot_of_the_first(world):
+    world.begin()
+    n1, n2, n3, n4, _ = world.nodes.values()
+    do(world, "connect; elect n4; flow; round; snapshot n4; round; round; crash n5; submit n4 8; flow")
+    start_empty(world, n1, n2, n3)
+    lead_second_cluster_in_term_2(world, n1)
+    do(world, "hold n2 n1; hold_install n3; meet n3 n4; hold n4 n3; meet n1 n3; beat")
+    flow_until(world, lambda: n3.journal.last_index)
+    do(world, "hold n3 n1; release n4 n3; beat")
+    flow_until(world, lambda: n3.raft.installation)
+    do(world, "hang_up n3 n4; crash n4; release n3 n1; release n2 n1")
+    flow_until(world, lambda: n3.state.index >= 3)
+    do(world, "hang_up n3 n1; crash n1; crash n2; release_all; flow; flow; start n5; report all; connect; flow")
+    assert 0 < n3.journal.base_index <= n3.journal.last_index < n4.state.index
+    assert not n3.raft.has_vote, world.describe()
