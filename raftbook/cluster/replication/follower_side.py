@@ -84,12 +84,17 @@ class FollowerSide:
         self._leaders.pop(peer, None)
         self._protocol_versions[peer] = protocol_version
 
+    @property
+    def awaits_snapshot(self) -> bool:
+        """Whether a whole snapshot has arrived, and is not installed yet."""
+        return self._collected is not None
+
     def recovered_from(self) -> str | None:
         """Returns the leader of this term if this member has applied an entry that ends a recovery (elections.py).
 
         Without a list of voters, that leader must be a founder. If it is not, this member has the wrong founders.
         """
-        if self._collected is not None:
+        if self.awaits_snapshot:
             return None  # That snapshot will replace the log, and may be of another cluster.
         for known in self._leaders.values():
             is_counted = self._electorate.is_listed or known.leader in self._electorate.voters

@@ -16,9 +16,9 @@ from tests.cluster.explorer.world import Shape, World
 
 
 @pytest.fixture
-def world():
+def world(request):
     """n1 to n3 are the founders, and n4 and n5 have joined as voters. Each append has one entry."""
-    world = World(Shape(machines=5, level=2, joined=2, append_bytes=1))
+    world = World(getattr(request, "param", Shape(machines=5, level=2, joined=2, append_bytes=1)))
     world.rules, world.digests = MagicMock(), MagicMock(setdefault=lambda _key, value: value)
     world.executed = world.digests
     clock = use_clock(lambda: world.entered.now)
@@ -105,7 +105,7 @@ def test_a_leader_of_a_second_cluster_does_not_vouch_for_the_entries_of_the_firs
     assert not [node for node in world.running if node.raft.leads], world.describe()
 
 
-def test_a_node_does_not_recover_from_a_second_cluster_while_it_installs_a_snapshot_of_the_first(world):
+def test_a_node_does_not_follow_a_second_cluster_while_it_installs_a_snapshot_of_the_first(world):
     world.begin()
     n1, n2, n3, n4, _ = world.nodes.values()
     do(world, "connect; elect n4; flow; round; snapshot n4; round; round; crash n5; submit n4 8; flow")
@@ -115,8 +115,41 @@ def test_a_node_does_not_recover_from_a_second_cluster_while_it_installs_a_snaps
     flow_until(world, lambda: n3.journal.last_index)
     do(world, "hold n3 n1; release n4 n3; beat")
     flow_until(world, lambda: n3.raft.installation)
-    do(world, "hang_up n3 n4; crash n4; release n3 n1; release n2 n1")
-    flow_until(world, lambda: n3.state.index >= 3)
+    do(world, "hang_up n3 n4; crash n4; release n3 n1; release n2 n1; flow; report n1; flow; beat; flow")
+    assert n1.member.identity.cluster_id not in (None, n4.state.cluster_id)
     do(world, "hang_up n3 n1; crash n1; crash n2; release_all; flow; flow; start n5; report all; connect; flow")
     assert 0 < n3.journal.base_index <= n3.journal.last_index < n4.state.index
     assert not n3.raft.has_vote, world.describe()
+    assert n3.member.identity.cluster_id == n3.state.cluster_id
+
+
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+@pytest.mark.parametrize(("no_ops", "is_torn"), [(3, False), (1, True)])
+def test_empty_founders_do_not_revive_the_id_that_an_old_founder_has_not_seen_committed(world, no_ops, is_torn):
+    """n3 has missed the end of the founding. The no-ops of the empty n1 make its log look long enough."""
+    world.begin()
+    n1, n2, n3 = world.nodes.values()
+    n2.raft._as_voter.adopt_term(2 * no_ops - 2)  # Elections have failed, so the term of n3 is high enough.
+    do(world, "connect; flow; elect n2")
+    flow_until(world, lambda: n3.journal.id_entry and n3.journal.is_durable)
+    do(world, "hang_up n3 n1; hang_up n3 n2; flow; submit n2 8; flow")
+    assert n3.member.identity.cluster_id is None
+    assert n2.member.origin in n2.state.watermarks
+    if is_torn:  # The last batch loses its last record, which has the commit index.
+        do(world, "crash n3")
+        name, data, reader = world_module._last_segment(n3.disk)
+        n3.disk.put(name, data[: reader.content_end - 1])
+        n3.start()
+    start_empty(world, n1, n2)
+    for _ in range(no_ops):
+        lead_in_vain(world, n1, n2)
+    assert (n1.journal.last_index, n1.journal.commit_index) == (no_ops, 0)
+    do(world, "crash n2; meet n1 n3; flow; elect n3; flow; elect n3; flow; beat; flow")
+    assert n3.member.identity.cluster_id is None, world.describe()
+
+
+def lead_in_vain(world, leader, voter):
+    """`leader` wins a term, but its no-op reaches nobody."""
+    do(world, f"meet {leader} {voter}; elect {leader}")
+    flow_until(world, lambda: leader.raft.leads)
+    do(world, f"hang_up {voter} {leader}; hang_up {leader} {voter}; flow; wait {leader} 5000")

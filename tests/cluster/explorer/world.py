@@ -549,7 +549,7 @@ class World:
         lists |= {one.voters for log in logs for one in log._lists if one.voters and one.index > committed}
         able = [one for one in nodes if one.journal.durable_index and one.raft.is_trusted]
         # A founder that has missed the end of the founding cannot tell that from a lost disk.
-        able = [one.node_id for one in able if not one.member._is_founding or _may_found(one.journal, committed)]
+        able = [one.node_id for one in able if not one.member._is_founding or _may_found(one.journal, newest)]
         able = [name for name in able if self.nodes[name].folder.wal._image.state.is_trusted]
         return all(is_majority(voters, able) for voters in lists)
 
@@ -692,8 +692,14 @@ class World:
         return f"the removed node {removed[0]} still runs" if removed else ""
 
 
-def _may_found(journal, committed):
-    return journal.id_entry is not None or journal.last_index >= committed
+def _may_found(journal, newest):
+    """Whether this log has the entry with the committed id, or all that `newest` has committed."""
+    index, entry = newest.commit_index, journal.id_entry
+    if entry is not None and entry.index <= index and newest.term_at(entry.index) in (None, entry.term):
+        return True
+    return journal.last_index >= index and (
+        index < journal.base_index or journal.term_at(index) == newest.term_at(index)
+    )
 
 
 def _last_segment(disk):
