@@ -1,6 +1,5 @@
 """`raftbook log …`: what a node's log holds, and the state at any index; offline, on live or copied folders."""
 
-import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -228,11 +227,8 @@ def _print_all[Found](
 
 
 def _bar[Found](what: str, steps: Iterable[Found], total: int, *, while_printing: bool = True) -> Iterator[Found]:
-    """Passes `steps` through while showing a progress bar. Shows no bar if the steps are printed to the terminal."""
-    if while_printing and sys.stdout.isatty():
-        yield from steps
-        return
-    with progress_bar(what, total) as advance:
+    """Passes `steps` through while showing a progress bar."""
+    with progress_bar(what, total, while_printing=while_printing) as advance:
         for step in steps:
             yield step
             advance()

@@ -110,9 +110,12 @@ def spinner(what: str) -> AbstractContextManager[object]:
 
 
 @contextmanager
-def progress_bar(what: str, total: int | None) -> Iterator[Callable[..., None]]:
-    """Shows a progress bar if standard error is a terminal. Yields a function that moves it on, by default by one."""
-    if not sys.stderr.isatty():
+def progress_bar(what: str, total: int | None, *, while_printing: bool = False) -> Iterator[Callable[..., None]]:
+    """Shows a progress bar if standard error is a terminal. Yields a function that moves it on, by default by one.
+
+    With `while_printing`, each step prints a line. If those lines go to the terminal too, they replace the bar.
+    """
+    if not sys.stderr.isatty() or (while_printing and sys.stdout.isatty()):
         yield lambda _steps=1: None
         return
 
@@ -122,8 +125,9 @@ def progress_bar(what: str, total: int | None) -> Iterator[Callable[..., None]]:
             left = f", {(task.total - task.completed) / per_s:,.0f} s left" if task.total and per_s else ""
             return Text(f"{per_s:,.0f}/s{left}")
 
-    title = TextColumn("{task.description}", markup=False)
-    with Progress(title, BarColumn(), MofNCompleteColumn(), Rate(), console=error_console()) as progress:
+    columns = TextColumn("{task.description}", markup=False), BarColumn(), MofNCompleteColumn(), Rate()
+    # By default, rich would print standard output on the terminal, even if it was sent to a file.
+    with Progress(*columns, console=error_console(), redirect_stdout=False) as progress:
         progress.add_task(what, total=total)
         (task,) = progress.tasks
 

@@ -79,7 +79,7 @@ def submit_file(file: str, options: FileOptions, *, access: Access, output: Outp
     with rare_looks(), reading as (commands, count):
         bulk = BulkSubmission(commands, _writer(output), lost_answers, is_pipe=count is None)
         try:
-            with progress_bar("submitting", count) as advance:
+            with progress_bar("submitting", count, while_printing=True) as advance:
                 talk(access, lambda client: _until_sigterm(bulk.run(client, advance)))
         except OutcomeUnknownError as error:
             for command, report in zip(bulk.under_way, error.reports, strict=False):
