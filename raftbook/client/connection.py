@@ -41,6 +41,7 @@ from raftbook.client.values.arguments import (
     freshness,
     given,
     number_text,
+    seconds,
 )
 from raftbook.client.values.own_ids import AccountLike
 from raftbook.errors import ConfigError, NoQuorumError, ProblemError
@@ -151,7 +152,10 @@ class ClusterConnection:
     @contextmanager
     def pipeline(self, window: int, batch: int | None, stall_timeout_s: float) -> Iterator[Pipeline]:
         size = batch_size(window, batch, self._max_batch)
-        settings = CallSettings(Mode.PIPELINE, size, stall_timeout_s, stall_timeout_s, self.timeout_s)
+        wait_s = seconds(stall_timeout_s=stall_timeout_s)
+        if not wait_s >= 0:
+            raise ValueError(f"stall_timeout_s: expected a number of seconds from 0 on; got {wait_s}")
+        settings = CallSettings(Mode.PIPELINE, size, wait_s, wait_s, self.timeout_s)
         with self.submitting.planning(settings) as planner, self.leader as reported:
             yield Pipeline(self.submitting, planner, window, reported, self.own, self.filled, batch or USUAL_BATCH)
 

@@ -157,8 +157,8 @@ class Pipeline:
         command = Outgoing(self._own.filled(document))
         while self.room <= 0 or self.has_failed:
             await self._changed.wait()
-        self._unanswered.append(command)
         self._sender.add(command, settings.wait_s)
+        self._unanswered.append(command)
         if len(self._sender.unsent) == 1:
             self._wake()
 
