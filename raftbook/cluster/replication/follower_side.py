@@ -237,7 +237,8 @@ class FollowerSide:
     def begin_installation(self) -> None:
         """Sets `installation` for a fully received snapshot, once all committed entries are applied.
 
-        It waits for them because the snapshot is checked against the current state.
+        The snapshot is checked against that state. The log must be on disk too, or a crash could leave the snapshot
+        without the record that this disk is no longer trusted.
         """
         if self._collected is None or self.installation is not None:
             return
@@ -247,7 +248,7 @@ class FollowerSide:
             # snapshot. The leader sends it again if it is still needed.
             self._collected = None
             self._snapshots.drop_incoming()
-        elif self._core.applied_index == self._journal.commit_index:
+        elif self._core.applied_index == self._journal.commit_index and self._journal.is_durable:
             self.installation = Installation(info, self._snapshots, self._replica)
 
     def install(self, installation: Installation) -> None:

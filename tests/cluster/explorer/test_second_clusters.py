@@ -148,6 +148,79 @@ def test_empty_founders_do_not_revive_the_id_that_an_old_founder_has_not_seen_co
     assert n3.member.identity.cluster_id is None, world.describe()
 
 
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_a_crash_leaves_no_snapshot_of_the_first_cluster_on_a_disk_that_the_second_trusts(world, is_synced):
+    """The record that n2 is no longer trusted waits for the disk. With its vote, n3 and n5 would lose 8 commands."""
+    world.begin()
+    n1, n2, _, n4, _ = world.nodes.values()
+    do(world, "connect; elect n4; flow; round; snapshot n4; round; round; crash n3; crash n5; submit n4 8; flow")
+    start_empty(world, n1, n2)
+    world.gone_back.add(n2)
+    do(world, "meet n1 n2; flow; meet n2 n4; hold n4 n2; elect n1")
+    flow_until(world, lambda: n2.state.watermarks)
+    do(world, "crash n1; hang_up n2 n1; flow; hold_disk n2; release n4 n2; beat; flow")
+    assert n2.raft.awaits_snapshot
+    if is_synced:
+        do(world, "release_all; flow")
+    world._end(n2, is_noticed=True)
+    n2.start()
+    assert n2.state.cluster_id is None or not n2.raft.has_vote, world.describe()
+    assert (n2.state.cluster_id == n4.state.cluster_id) == is_synced
+
+
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+def test_empty_founders_do_not_revive_an_old_id_after_a_snapshot_that_is_as_short_as_their_log(world):
+    world.begin()
+    n1, n2, n3 = world.nodes.values()
+    n2.raft._as_voter.adopt_term(4)
+    do(world, "connect; flow; elect n2")
+    flow_until(world, lambda: n3.journal.id_entry and n3.state.watermarks)
+    do(world, "hold n2 n3; snapshot n3; hold n3 n2; hold n1 n2; flow; report n1; flow; report n3")
+    do(world, "hang_up n3 n1; hang_up n3 n2; release_all; flow; submit n2 8; flow")
+    assert (n3.journal.base_index, n3.member.identity.cluster_id) == (3, None)
+    assert n2.member.origin in n2.state.watermarks
+    start_empty(world, n1, n2)
+    for _ in range(3):
+        lead_in_vain(world, n1, n2)
+    do(world, "crash n2; meet n1 n3; flow; elect n3; flow; elect n3; flow; beat; flow; flow; beat; flow")
+    assert n3.member.identity.cluster_id is None, world.describe()
+
+
+@pytest.mark.parametrize("world", [Shape(founders=5, machines=5, append_bytes=1)], indirect=True)
+def test_no_node_notices_lost_founders_if_all_others_have_missed_the_end_of_the_founding(world):
+    """promises.md names this limit. n1 to n4 would get the same messages if n5 had crashed in the first founding."""
+    world.begin()
+    n1, n2, n3, n4, n5 = world.nodes.values()
+    do(world, "connect; flow; elect n5")
+    flow_until(world, lambda: n5.raft.leads)
+    do(world, "hold_disk n5; flow; release_all; hold n5 n3; hold n5 n4; flow; submit n5 8; flow")
+    old_id, origin = n5.state.cluster_id, n5.member.origin
+    assert origin in n5.state.watermarks
+    deliver_until(world, n5, n4, 3)
+    deliver_until(world, n5, n3, 4)
+    start_empty(world, n1, n2, n5)
+    do(world, "hang_up n3 n5; hang_up n4 n5; hang_up n3 n4; hang_up n4 n3; flow")
+    do(world, "meet n1 n2; meet n1 n5; meet n2 n5; flow; elect n5")
+    flow_until(world, lambda: n5.raft.leads)
+    do(world, "hold_disk n5; flow; crash n5; meet n1 n4; meet n2 n4; flow; elect n4")
+    flow_until(world, lambda: n4.raft.leads)
+    do(world, "hold n4 n1; hold n4 n2")
+    deliver_until(world, n4, n1, 3)
+    deliver_until(world, n4, n2, 3)
+    do(world, "hang_up n1 n4; hang_up n2 n4; crash n4; meet n1 n3; meet n2 n3; flow; elect n3; flow; elect n3; flow")
+    do(world, "submit n3; flow")
+    assert (n3.state.cluster_id, n3.state.watermarks[n3.member.origin]) == (old_id, 1)
+    assert origin not in n3.state.watermarks
+
+
+def deliver_until(world, sender, node, last_index):
+    """Delivers held messages one by one, until the log of `node` ends at `last_index`."""
+    while node.journal.last_index < last_index:
+        world._deliver((sender.node_id, node.node_id), 1)
+        world.flow()
+        assert world.wires[sender.node_id, node.node_id]
+
+
 def lead_in_vain(world, leader, voter):
     """`leader` wins a term, but its no-op reaches nobody."""
     do(world, f"meet {leader} {voter}; elect {leader}")
