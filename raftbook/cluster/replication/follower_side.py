@@ -84,17 +84,16 @@ class FollowerSide:
         self._leaders.pop(peer, None)
         self._protocol_versions[peer] = protocol_version
 
-    @property
-    def awaits_snapshot(self) -> bool:
-        """Whether a whole snapshot has arrived, and is not installed yet."""
-        return self._collected is not None
+    def holds_snapshot_of_another(self, peer: str) -> bool:
+        """Whether a whole snapshot waits for its installation, and did not come on this connection to `peer`."""
+        return self._collected is not None and self._collected[1] is not self._leaders.get(peer)
 
     def recovered_from(self) -> str | None:
         """Returns the leader of this term if this member has applied an entry that ends a recovery (elections.py).
 
         Without a list of voters, that leader must be a founder. If it is not, this member has the wrong founders.
         """
-        if self.awaits_snapshot:
+        if self._collected is not None:
             return None  # That snapshot will replace the log, and may be of another cluster.
         for known in self._leaders.values():
             is_counted = self._electorate.is_listed or known.leader in self._electorate.voters
@@ -283,5 +282,5 @@ class FollowerSide:
         info = installation.info
         if lacks_space:
             self.lacks_space_bytes = info.size_bytes
-        if self._core.leader is not None:
-            self._transport.send(self._core.leader, SnapshotReply(self._core.term, info.index, 0))
+        for known in self._leaders.values():  # Even a leader that was silent lately waits for this answer.
+            self._transport.send(known.leader, SnapshotReply(known.term, info.index, 0))

@@ -159,7 +159,7 @@ def test_a_crash_leaves_no_snapshot_of_the_first_cluster_on_a_disk_that_the_seco
     do(world, "meet n1 n2; flow; meet n2 n4; hold n4 n2; elect n1")
     flow_until(world, lambda: n2.state.watermarks)
     do(world, "crash n1; hang_up n2 n1; flow; hold_disk n2; release n4 n2; beat; flow")
-    assert n2.raft.awaits_snapshot
+    assert n2.raft.holds_snapshot_of_another("n1")
     if is_synced:
         do(world, "release_all; flow")
     world._end(n2, is_noticed=True)

@@ -12,7 +12,7 @@ from raftbook.cluster.replication.ordered_log import RaftSettings
 from raftbook.cluster.replication.snapshot_transfer import Installation
 from raftbook.errors import SnapshotError
 from raftbook.extras.simulator.world.cluster import SimulatedCluster
-from raftbook.extras.simulator.world.settings import ClusterSettings
+from raftbook.extras.simulator.world.settings import ClusterSettings, founders_of
 from tests.support.cluster.simulated import Recorder
 
 if TYPE_CHECKING:
@@ -246,9 +246,9 @@ class TestSnapshotInstallation:
             assert follower.has_vote
 
     def test_chunks_resent_during_an_installation_are_not_written_again(self):
-        # So long that the connection is there again before it is over.
+        # So long that the connection is there again before it is over. Only a node with an id listens to that one.
         longest_s = 20 * self.LONG
-        with make_cluster(longest_installation_s=longest_s) as cluster:
+        with make_cluster(longest_installation_s=longest_s, founders=founders_of(3)) as cluster:
             leader, follower, installation = self.begin(cluster)
             recorder = Recorder(cluster)
             cluster.network.break_connection(leader.node_id, follower.node_id)
@@ -309,12 +309,18 @@ class TestSnapshotInstallation:
             cluster.network.message_filter = None
             cluster.wait_applied(cluster.wait_for_leader().propose(b"later"))
 
-    def test_a_snapshot_with_a_wrong_digest_is_resent(self):
+    @pytest.mark.parametrize("is_leader_silent", [False, True])
+    def test_a_snapshot_with_a_wrong_digest_is_resent(self, is_leader_silent):
         with make_cluster(longest_installation_s=self.LONG) as cluster:
             _leader, follower, installation = self.begin(cluster)
             (name,) = (name for name in follower.disk.names() if name.startswith("incoming"))
             data = follower.disk.read(name)
             follower.disk.put(name, data[:-1] + bytes([data[-1] ^ 1]))
+            if is_leader_silent:
+                cluster.network.message_filter = lambda _sender, receiver, _message: receiver != follower.node_id
+                follower.raft._core.forget_leader()
+                cluster.wait(lambda: follower.raft.installation is None)
+                cluster.network.message_filter = None
             cluster.wait(lambda: follower.raft.installation not in (installation, None))
             assert follower.restored_at == []
             cluster.wait(lambda: bool(follower.restored_at))
