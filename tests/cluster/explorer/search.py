@@ -76,11 +76,13 @@ def draw_absence(random, names):
     """The cluster works on while one node hears nothing. It orders, compacts its logs, and changes its leader."""
     deaf = [("hold", "all", "leader")] * random.randrange(2)
     work = (
-        [("submit", "leader", random.choice((1, 3))), ("flow",)],
         [("snapshot", "all"), *[("report", "all"), ("flow",)] * 2],
         [("transfer", random.choice((random.choice(names), names[-1]))), *deaf, ("flow",)],
     )
-    return [words for step in random.sample(work, random.choice((0, 1, 2, 3, 3))) for words in step]
+    actions = []
+    for step in ([], *random.sample(work, random.choice((0, 1, 2, 2, 2)))):
+        actions += step + [("submit", "leader", random.choice((1, 3))), ("flow",)] * (random.random() < 0.7)
+    return actions
 
 
 def draw_actions(random, machines, count, stress, victim):
