@@ -33,7 +33,7 @@ FIRST_TRIED = {
     "a node with an empty log passes no commands on": 6,
     "a recovered cluster has a new id": 6,
     "the commands are compared, not only their terms": 3,
-    "a leader has to reach what is committed": 10,
+    "a leader has to reach what is committed": 391,
     "the commit index outlives its process": 8,
     "a snapshot has to continue the state": 5,
     "an old copy has no vote": 6,
