@@ -200,7 +200,9 @@ class Nemesis:
         return {node_id for node_id, moment in entered_at.items() if moment >= earliest}
 
     def _note_trusted(self) -> None:
-        self._trusted |= {node for node in self._cluster.running if node.is_durably_trusted} - self._rotten
+        """A founder does not count before the founding has ended: if it misses that end, it loses its vote."""
+        founded = [node for node in self._cluster.running if not node.member._is_founding]  # noqa: SLF001
+        self._trusted |= {node for node in founded if node.is_durably_trusted} - self._rotten
 
     def _lists(self, *besides: SimulatedNode) -> list[ListedVoters]:
         return [node.journal.newest_list for node in self._cluster.others(*besides) if node.disk in node.journals]
