@@ -432,3 +432,25 @@ def test_a_node_started_from_a_stale_folder_has_no_vote_until_it_has_caught_up()
         cluster.settle()
         assert len(cluster.checks.acknowledged) >= 6
         assert all(copied.state.watermarks[origin] >= sequence for origin, sequence, _ in cluster.checks.acknowledged)
+
+
+def test_a_node_that_got_the_old_log_without_an_id_does_not_follow_a_recovered_leader_that_met_it_empty():
+    with make_cluster(has_id=False) as cluster:
+        trade(cluster, 3)
+        old = cluster.wait_for_leader()
+        recovered, rebuilt = cluster.others(old)
+        cluster.network.cut_off(recovered.node_id, old.node_id)
+        cluster.network.message_filter = lambda _sender, receiver, message: (
+            receiver != rebuilt.node_id or type(message) is not AppendEntries
+        )
+        empty(rebuilt)
+        recover(recovered)
+        cluster.wait(lambda: len(cluster.network.connected(rebuilt.node_id)) == 2, timeout_s=1.0)
+        cluster.network.message_filter = lambda sender, _receiver, message: (
+            sender != recovered.node_id or type(message) is not AppendEntries
+        )
+        cluster.wait(lambda: rebuilt.journal.commit_index > 0)
+        cluster.network.message_filter = None
+        cluster.run_for(2.0)
+        assert rebuilt.journal.last_term < recovered.raft.term
+        assert cluster.network.connected(recovered.node_id) == ()
