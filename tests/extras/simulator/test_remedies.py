@@ -31,7 +31,7 @@ FIRST_TRIED = {
     "each key has its own senders": 3,
     "no command waits for one that was given up": 3,
     "a node with an empty log passes no commands on": 6,
-    "a recovered cluster has a new id": 6,
+    "a recovered cluster has a new id": 28,
     "the commands are compared, not only their terms": 3,
     "a leader has to reach what is committed": 391,
     "the commit index outlives its process": 8,
