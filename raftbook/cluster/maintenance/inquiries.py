@@ -64,7 +64,8 @@ def ask_members(
     """
     # Ask at the addresses from before a restore or recovery too. The voters may still have them.
     peers = known_nodes(config, node_id, table, with_observers=True).peers
-    greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]])
+    later = [(node.id, node.peer) for node in config.nodes if node.id != node_id]  # The table may not have them yet.
+    greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]] + later)
 
     def may_be_member(peer: str, greeting: Greeting) -> bool:
         if greeting.hello is None or continues(greeting, binding):

@@ -11,11 +11,12 @@ from typing import NamedTuple
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.config.cluster import Address, Config
-from raftbook.cluster.maintenance.inquiries import STOP_PROXY, ask_members, continues
+from raftbook.cluster.maintenance.inquiries import STOP_PROXY, ask_members, ask_nodes, continues, may_have_log
 from raftbook.cluster.member.signing_key import copy_key
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
 from raftbook.cluster.offline.node_folder import own_entries, refuse_backup
+from raftbook.cluster.offline.stored_node import StoredNode
 from raftbook.cluster.replication.journal import Journal
 from raftbook.cluster.replication.membership import is_majority
 from raftbook.cluster.replication.network.binding import new_cluster_id
@@ -50,7 +51,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     voters = saved_voters(config, folder)
     voter_count = len(voters) if node_id in voters else 0
     restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
-    if voter_count == 1:
+    if voter_count == 1 or _is_alone_since_recovery(config, node_id, folder, voters):
         raise ConfigError(
             f"{node_id} is the only voter of its cluster, so there is no peer to rebuild it from. Move {folder} "
             f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
@@ -90,8 +91,8 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
             for path in sorted(own_entries(folder)):
                 if path.name not in (REBUILT_NAME, "lock") and ".set-aside-" not in path.name:
                     path.rename(aside / path.name)
-            old.sync_directory()
-            new.sync_directory()
+                    old.sync_directory()
+                    new.sync_directory()
             copy_key(old, new, node_id)  # Keep the signing key, so the published list of voters stays valid.
     except OSError as error:
         raise StorageError(
@@ -100,6 +101,17 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     finally:
         disk.close()
     return aside
+
+
+def _is_alone_since_recovery(config: Config, node_id: str, folder: Path, voters: list[str]) -> bool:
+    """Whether the log lists only this voter, and the other saved `voters` are gone. If one runs, it can take over."""
+    try:
+        with StoredNode.open(folder) as stored:
+            lists = [entry.voters for entry in stored.entries() if entry.voters]
+    except DataFolderError:
+        return False
+    places = [(node.id, node.peer) for node in config.nodes if node.id in voters and node.id != node_id]
+    return lists[-1:] == [(node_id,)] and not any(map(may_have_log, ask_nodes(config, node_id, places).values()))
 
 
 def saved_voters(config: Config, folder: Path) -> list[str]:
@@ -184,19 +196,18 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
 def why_behind(node_id: str, journal: Journal, notice: ClusterNotice) -> str | None:
     """Returns the reason if the sender of `notice` has a better log than `journal`, or else None.
 
-    Committed entries come first, and then Raft's order of logs. A deposed leader can have the longer log, or the later
-    term, and yet lack accepted commands.
+    A deposed leader can have the longer log, or the later term, and yet lack accepted commands. Only the other end can
+    see that, from our committed entries. So that end must ask this node in turn.
     """
     index, lacks = notice.commit_index, f"It has committed entry {notice.commit_index:,}, which {node_id} lacks"
     if not isinstance(notice, LogNotice):
         return lacks if index > journal.last_index else None
     if index > journal.base_index and journal.term_at(index) != notice.commit_term:
         return lacks
-    has_our_commits = index >= journal.commit_index or notice.last_term == journal.last_term
-    if has_our_commits and (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index):
+    if (notice.last_term, notice.last_index) > (journal.last_term, journal.last_index):
         return (
             f"It ends with entry {notice.last_index:,} of term {notice.last_term}, but the log of {node_id} ends with "
-            f"entry {journal.last_index:,} of term {journal.last_term}"
+            f"entry {journal.last_index:,} of term {journal.last_term}. Start {node_id} again, so that it can be asked"
         )
     return None
 

@@ -571,7 +571,7 @@ class World:
         ]
         is_best = not lacks and all((log.last_term, log.last_index) >= one.last_entry for one in reached)
         require(not (is_best and any(refusals)), f"`recover` refuses {node}, which has the best disk")
-        require(not lacks or any(refusals), f"`recover` accepts {node}, which lacks committed entries of {lacks}")
+        require(is_best or any(refusals), f"`recover` accepts {node}, though one of {reached} has a better disk")
         if any(refusals) or not folder.is_trusted:
             node.start()
             return

@@ -130,7 +130,7 @@ def test_recovery_of_an_observer_asks_the_other_observers_too(monkeypatch):
     monkeypatch.setattr(inquiries, "ask_nodes", lambda _config, _node_id, places: asked.extend(places) or {})
     table = {one.id: NodeRecord(one.id, one.peer_address, one.api_address, one.id == "n1", 2) for one in THREE.nodes}
     inquiries.ask_members(THREE, "n2", table, None)
-    assert [node_id for node_id, _ in asked] == ["n1", "n3"]
+    assert {node_id for node_id, _ in asked} == {"n1", "n3"}
 
 
 def test_recovery_refuses_a_damaged_log(node, tmp_path):
