@@ -112,7 +112,7 @@ def founder_keeps_its_vote():
 @fault
 def recover_compares_indexes():
     why_behind = world.why_behind
-    yield patch.object(world, "why_behind", lambda name, log, notice: why_behind(name, log, notice.plain()))
+    yield patch.object(world, "why_behind", lambda name, log, notice: why_behind(name, log, notice.at_version(13)))
 
 
 @fault

@@ -7,12 +7,14 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from raftbook.cluster.replication.journal import NO_OP_COMMAND
+from raftbook.cluster.replication.journal import NO_OP_COMMAND, REGULAR_COMMAND
 from raftbook.cluster.replication.network.binding import ID_LEVEL
 from raftbook.cluster.replication.syncobj import use_clock
+from raftbook.vocabulary import RawRun, encode_entry
 from tests.cluster.explorer import world as world_module
 from tests.cluster.explorer.lives import Life
-from tests.cluster.explorer.world import Shape, World
+from tests.cluster.explorer.node import EPOCH_NS
+from tests.cluster.explorer.world import TICK, Shape, World
 
 
 @pytest.fixture
@@ -42,7 +44,13 @@ def flow_until(world, is_done):
 def start_empty(world, *nodes):
     for node in nodes:
         world._wipe(node, is_rebuilt=False)
+        world.gone_back.add(node)
         node.start()
+
+
+def leave_out_the_id(monkeypatch):
+    monkeypatch.setattr(world_module, "NEWEST_LEVEL", ID_LEVEL - 1)
+    monkeypatch.setattr(world_module, "encode_cluster_id", lambda _: NO_OP_COMMAND)
 
 
 def lead_second_cluster_in_term_2(world, n1):
@@ -55,8 +63,7 @@ def lead_second_cluster_in_term_2(world, n1):
 @pytest.mark.parametrize("has_id", [True, False])
 def test_a_founder_elects_no_peer_that_it_met_empty_and_that_has_recovered_by_late_messages(world, monkeypatch, has_id):
     if not has_id:
-        monkeypatch.setattr(world_module, "NEWEST_LEVEL", ID_LEVEL - 1)
-        monkeypatch.setattr(world_module, "encode_cluster_id", lambda _: NO_OP_COMMAND)
+        leave_out_the_id(monkeypatch)
     world.begin()
     n1, n2, n3, n4, _ = world.nodes.values()
     do(world, "report all; connect; elect n4; flow; submit n4; round")
@@ -73,6 +80,67 @@ def test_a_founder_elects_no_peer_that_it_met_empty_and_that_has_recovered_by_la
     assert n3.journal.last_index < n4.state.index
     do(world, "elect n3; flow")
     assert not n3.raft.leads
+
+
+def test_a_founder_with_many_no_ops_elects_no_peer_whose_old_log_has_grown_since_they_met(world, monkeypatch):
+    """Only n4 and the lost disks of n1 and n2 have the last command. n4 does not know that it is committed."""
+    leave_out_the_id(monkeypatch)
+    world.begin()
+    n1, n2, n3, n4, _ = world.nodes.values()
+    n1.raft._as_voter.adopt_term(20)
+    do(world, "report all; connect; elect n1; flow; submit n1; flow; round; crash n3; crash n5; submit n1 4; round")
+    do(world, "hold n4 n1; submit n1; flow; hold n1 n4; release n4 n1; flow")
+    accepted_index = n1.state.index
+    assert n1.state.watermarks[n1.member.origin] == 6
+    start_empty(world, n1, n2)
+    do(world, "hang_up n4 n1; hang_up n4 n2; release_all; meet n1 n2; flow")
+    for _ in range(n3.journal.commit_index):
+        lead_in_vain(world, n2, n1)
+    do(world, "crash n1; start n3; start n5; report n3; report n5; meet n2 n3; flow")
+    do(world, "meet n3 n4; meet n4 n5; meet n3 n5; flow; elect n4")
+    flow_until(world, lambda: n4.raft.leads)
+    do(world, "hang_up n5 n4; hang_up n4 n5")
+    flow_until(world, lambda: n3.journal.last_index == accepted_index - 1)
+    do(world, "hang_up n3 n4; hang_up n4 n3; flow; wait n4 5000; elect n3; flow; elect n3; flow")
+    assert not n3.raft.leads, world.describe()
+
+
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+def test_a_founder_elects_no_peer_whose_old_log_has_no_commit_index(world):
+    """The first releases stored none. So n3 knows only that its no-op is committed, and n1 has such a no-op too."""
+    n1, n2, n3 = world.nodes.values()
+    folder = n3.open_folder()
+    folder.wal.record_voter(voter=True)
+    folder.journal.add(NO_OP_COMMAND, 1, 1)
+    folder.journal.add(REGULAR_COMMAND + encode_entry(EPOCH_NS, [RawRun("n1.0", 1, (TICK,))]), 2, 1)
+    folder.wal.write_batch(folder.wal.take_batch())
+    start_empty(world, n1, n2)
+    do(world, "meet n1 n2; flow")
+    lead_in_vain(world, n1, n2)
+    do(world, "crash n2; start n3; meet n1 n3; flow; elect n3; flow; elect n3; flow")
+    assert not n3.raft.leads, world.describe()
+
+
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+def test_a_node_with_an_id_follows_no_leader_that_has_proposed_another(world):
+    """The log of n3 begins after its id, so it has no committed entry to compare."""
+    world.begin()
+    n1, n2, n3 = world.nodes.values()
+    do(world, "connect; flow; elect n2; flow; round; snapshot n3; round; round")
+    do(world, "hang_up n1 n2; hang_up n2 n1; hold n3 n2; submit n2; flow; hold n2 n3; release n3 n2; flow")
+    index = n2.state.index
+    accepted = n3.journal.command_at(index)
+    assert n2.member.origin in n2.state.watermarks
+    assert n3.journal.base_index == n3.journal.commit_index == index - 1
+    start_empty(world, n1, n2)
+    do(world, "hang_up n3 n1; hang_up n3 n2; release_all; meet n1 n2; flow; elect n1")
+    flow_until(world, lambda: n1.journal.id_entry)
+    do(world, "hang_up n1 n2; hang_up n2 n1; crash n2; flow; wait n1 5000; start n2; meet n1 n2; elect n1")
+    flow_until(world, lambda: n1.raft.leads)
+    do(world, "crash n3 2; start n3")  # It forgets the reminder that would stop n1.
+    do(world, "crash n2; meet n1 n3; beat; flow; beat; flow")
+    assert n1.raft.leads
+    assert n3.journal.command_at(index) == accepted
 
 
 def test_a_node_that_knows_its_cluster_does_not_recover_from_another(world):
@@ -155,7 +223,6 @@ def test_a_crash_leaves_no_snapshot_of_the_first_cluster_on_a_disk_that_the_seco
     n1, n2, _, n4, _ = world.nodes.values()
     do(world, "connect; elect n4; flow; round; snapshot n4; round; round; crash n3; crash n5; submit n4 8; flow")
     start_empty(world, n1, n2)
-    world.gone_back.add(n2)
     do(world, "meet n1 n2; flow; meet n2 n4; hold n4 n2; elect n1")
     flow_until(world, lambda: n2.state.watermarks)
     do(world, "crash n1; hang_up n2 n1; flow; hold_disk n2; release n4 n2; beat; flow")

@@ -195,7 +195,7 @@ def test_a_node_accepts_gossiped_commands_only_from_a_peer_that_knows_the_cluste
         node.member.received(peer.node_id, ClusterNotice())
         node.member.received(peer.node_id, delta)
         assert len(node.member.intake) == 0
-        node.member.received(peer.node_id, peer.member.identity.notice.plain())
+        node.member.received(peer.node_id, peer.member.identity.notice)
         node.member.received(peer.node_id, delta)
         assert len(node.member.intake) == 1
 
@@ -228,7 +228,7 @@ def test_a_leader_with_another_log_is_rejected_unless_it_has_the_same_cluster_id
         trade(cluster, 1)
         leader = cluster.wait_for_leader()
         node, peer = cluster.others(leader)
-        node.member.received(peer.node_id, peer.member.identity.notice.plain() if has_same_id else ClusterNotice())
+        node.member.received(peer.node_id, peer.member.identity.notice if has_same_id else ClusterNotice())
         first_append = AppendEntries(node.raft.term + 1, 0, 0, 0, ((node.raft.term + 1, b"\x01"),))
         error, words = (
             (LogConflictError, "differs") if has_same_id else (ProtocolError, "leads another cluster of this name")
@@ -370,7 +370,7 @@ def test_a_wiped_node_takes_the_cluster_id_of_the_leader_with_the_first_part_of_
         leader = cluster.settle()
         node = cluster.others(leader)[0]
         empty(node)
-        node.member.received(leader.node_id, leader.member.identity.notice.plain())
+        node.member.received(leader.node_id, leader.member.identity.notice)
         node.member.received(leader.node_id, SnapshotChunk(leader.raft.term, 4, 1, 100, bytes(32), 0, b"part"))
         assert ids_of([node]) == ids_of([leader])
 

@@ -25,8 +25,8 @@ the chain of checksums must be unbroken. Then:
 - missing segments are no damage if a COMPACT or RESET that follows covers all they held.
 
 Two kinds of damage look like a torn tail, since no intact record contradicts them: someone has cut off the end of the
-last segment, or several bits of the very last batch are damaged and no MARK follows it. A loss of power can lose that
-MARK, and `write_unmarked` omits it until `mark` is called.
+last segment, or several bits are damaged and no intact MARK follows them. The damage can cover that MARK, a loss of
+power can lose it, and `write_unmarked` omits it until `mark` is called.
 
 **Two sides.** The loop side (`append`, `truncate_from`, `record_vote`, `record_voter`, `record_commit`, `bind`,
 `reset`, `take_batch`, `mark_durable`) only touches memory. The worker side (`write_batch`, `write_unmarked`, `mark`,

@@ -110,6 +110,7 @@ MESSAGES = st.one_of(
     st.builds(Release, st.text(max_size=64), st.integers(1, 2**63 - 1)),
     st.builds(LogReminder, NATURALS),
     st.builds(DiskNotice, NATURALS, NATURALS),
+    st.builds(LogNotice, last_index=NATURALS, proposed_id=st.none() | CLUSTER_IDS, is_old=st.booleans()),
     st.builds(
         ClusterNotice,
         st.none() | st.builds(Binding, CLUSTER_IDS, POSITIVES, st.booleans(), st.tuples(CLUSTER_IDS)),
@@ -118,7 +119,6 @@ MESSAGES = st.one_of(
 )
 HANDSHAKES = st.one_of(
     st.builds(Hello, NATURALS, st.text(min_size=1, max_size=64), NODE_IDS, NATURALS, st.booleans(), POSITIVES),
-    st.builds(LogNotice, last_term=NATURALS, last_index=NATURALS),
     st.builds(Refusal, st.text(max_size=500)),
     st.builds(Settings, st.lists(st.tuples(NODE_IDS, NODE_IDS), max_size=3).map(tuple)),
 )
@@ -143,8 +143,8 @@ def test_a_message_with_an_invalid_origin_is_refused(origin: str) -> None:
 
 
 def test_message_tags_never_change() -> None:
-    tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings, LogNotice)]
-    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 33, 20, 32]
+    tags = [kind.__struct_config__.tag for kind in (Hello, Refusal, *get_args(Message), Settings)]
+    assert tags == [*range(1, 20), 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 33, 32, 20]
 
 
 @given(st.binary(max_size=200))
