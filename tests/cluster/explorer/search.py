@@ -29,6 +29,8 @@ THEMES = (
 )
 RUSHES = ((0, 1, 2, 4, 8, ALL), (2, 5, 10, 20), (3, ALL, ALL), (1, 2, 3, 4, 6), (2, 4, 6, 8))
 """How much happens between two actions."""
+SHAPES_KEPT = 3
+"""A situation keeps a beginning for each of so many groups of shapes, since one shape may lead nowhere from there."""
 
 
 def draw_beginning(random):
@@ -185,20 +187,24 @@ def draw_actions(random, machines, count, stress, victim):
 
 
 def draw_twist(random, machines, victim):
-    """The first actions after a situation: nothing, a crash, a lost disk, a restore, a new link, or late links."""
+    """The first actions after a situation: a crash, a lost disk, a restore, or links that come and go."""
     choice = random.choice
-    link = random.sample(
-        [victim, choice([f"n{n + 1}" for n in range(machines) if f"n{n + 1}" != victim] or [victim])], 2
-    )
-    new = [("meet", *link), ("beat",)]
-    late = [("hold", *link), ("flow", ALL, random.randrange(99)), ("release", *link), ("beat",), ("flow",)]
-    mute = [("release_all",), ("connect",), ("beat",), ("hold", victim, "all"), ("flow", ALL, random.randrange(99))]
-    mute += [("release_all",), ("round",)]
     restore = [("restore", (1 << machines) - 1 - (1 << int(victim[1:]) - 1)), ("connect",), ("flow",)]
-    some = ("flow", random.randrange(1, 16), random.randrange(99))
     crash = [("restart", choice((victim, victim, "all")))]
-    lost = [("wipe", victim, choice(("rebuilt", "empty")), 0), *new, some]
-    return choice(([], crash, lost, [*new, some], late, [*new, *late], mute, restore))
+    lost = [("wipe", victim, choice(("rebuilt", "empty")), 0)]
+    flicker = draw_flicker(random, machines, victim)
+    return choice(([], crash, restore, lost + flicker, lost + flicker, flicker, flicker))
+
+
+def draw_flicker(random, machines, victim):
+    """Several times, each link of one node becomes whole, one-way or silent. In the end, all are whole."""
+    peers, actions = [name for number in range(machines) if (name := f"n{number + 1}") != victim], []
+    for _ in range(random.choice((2, 3, 4))):
+        for peer in peers:
+            meet, mute, deaf = ("meet", victim, peer), ("hold", victim, peer), ("hold", peer, victim)
+            actions += random.choice(([meet], [meet, mute], [mute, deaf]))
+        actions += [("beat",), ("flow", random.choice((ALL, random.randrange(1, 40))), random.randrange(99))]
+    return [*actions, *[("meet", victim, peer) for peer in peers], ("beat",), ("flow",)]
 
 
 def situations(node):
@@ -233,7 +239,8 @@ def situations(node):
             base_index = world.leader.journal.base_index
             is_behind = log.commit_index < base_index and (leader is world.leader or reach > base_index)
             is_heard = known is not None and known.term == leader.raft.term
-            leaders.append((leader is world.leader, leader.node_id in raft.voters, is_heard, is_behind))
+            if leader.raft.term >= raft.term:
+                leaders.append((leader is world.leader, leader.node_id in raft.voters, is_heard, is_behind))
     if lags:
         has_old_list = raft.voters != world.leader.raft.voters
         yield "leaders", raft.is_trusted, bool(log.commit_index), has_old_list, tuple(sorted(leaders))
@@ -268,7 +275,7 @@ class Search:
 
         def look(world, count):
             for node in world.running if life.actions[count - 1][0] not in ("heal", "connect") else ():
-                for now in situations(node):
+                for now in [(*one, hash(life.shape) % SHAPES_KEPT) for one in situations(node)]:
                     if now not in seen:
                         seen.add(now)
                         self._visits[now] += 1
