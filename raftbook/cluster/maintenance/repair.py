@@ -28,6 +28,7 @@ from raftbook.errors import (
     DamagedLogError,
     DataFolderError,
     MajorityNeededError,
+    NotHeldError,
     SnapshotError,
     StateDivergedError,
     StorageError,
@@ -108,7 +109,9 @@ def _is_alone_since_recovery(config: Config, node_id: str, folder: Path, voters:
     try:
         with StoredNode.open(folder) as stored:
             lists = [entry.voters for entry in stored.entries() if entry.voters]
-    except DataFolderError:
+            if not lists and stored.snapshots and stored.binding is not None and stored.binding.is_recovered:
+                lists = [stored.replay(stored.snapshots[-1].index).finish().voters or ()]
+    except DataFolderError, NotHeldError, SnapshotError:
         return False
     places = [(node.id, node.peer) for node in config.nodes if node.id in voters and node.id != node_id]
     return lists[-1:] == [(node_id,)] and not any(map(may_have_log, ask_nodes(config, node_id, places).values()))
@@ -199,7 +202,8 @@ def why_behind(node_id: str, journal: Journal, notice: ClusterNotice) -> str | N
     A deposed leader can have the longer log, or the later term, and yet lack accepted commands. Only the other end can
     see that, from our committed entries. So that end must ask this node in turn.
     """
-    index, lacks = notice.commit_index, f"It has committed entry {notice.commit_index:,}, which {node_id} lacks"
+    index = notice.commit_index
+    lacks = f"It has committed entry {index:,}, which {node_id} lacks. Leave {node_id} stopped"
     if not isinstance(notice, LogNotice):
         return lacks if index > journal.last_index else None
     if index > journal.base_index and journal.term_at(index) != notice.commit_term:

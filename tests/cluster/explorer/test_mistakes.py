@@ -50,6 +50,22 @@ def test_an_old_copy_is_noticed_after_a_deposed_leader_has_made_its_log_longer(w
     assert not n2.raft.has_vote
 
 
+@pytest.mark.parametrize("world", [Shape(append_bytes=1)], indirect=True)
+def test_an_old_copy_is_noticed_after_it_has_caught_up_with_its_last_report(world):
+    """Only n1 and the lost folder of n2 have the last 8 commands."""
+    n1, n2, n3 = world.nodes.values()
+    do(world, "connect; flow; elect n1; flow; round; round; copy n2; submit n1 3; round; round")
+    do(world, "hold n3 all; hold all n3; time_out; submit n1 8; flow; report n1; flow; crash n2; crash n1; start n1")
+    n2.replace_disk(n2.copy)
+    world.gone_back.add(n2)
+    world.rules._helped_up_to.clear()
+    do(world, "start n2; meet n1 n2; flow; elect n1")
+    flow_until(world, lambda: n2.journal.commit_index >= n3.reported["n2"])
+    do(world, "hang_up n2 n1; crash n1; flow; meet n2 n3; flow")
+    assert n2.journal.last_index < n1.state.index
+    assert not n2.raft.has_vote
+
+
 def test_recover_refuses_a_node_that_knows_more_commits_than_a_peer_with_more_accepted_commands(world, tmp_path):
     n1, n2, n3, *_ = world.nodes.values()
     do(world, "connect; flow; elect n3; flow; round; round; hang_up n1 n3; hang_up n3 n1")
@@ -87,3 +103,14 @@ def test_a_recovered_node_is_rebuilt_only_if_the_old_cluster_answers(world, tmp_
         set_aside(n1.config, "n1", tmp_path)
     do(world, "start n2; start n3")
     assert set_aside(n1.config, "n1", tmp_path).is_dir()
+
+
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+def test_rebuild_refuses_a_recovered_node_whose_list_of_voters_is_only_in_its_snapshot(world, tmp_path):
+    n1 = world.nodes["n1"]
+    do(world, "connect; flow; elect n1; flow; round; round; recover n1 0; crash n2; crash n3")
+    do(world, "round; round; submit n1 3; round; snapshot n1; round; round")
+    assert n1.journal.base_index == n1.journal.last_index
+    stop_into(tmp_path, world, n1)
+    with pytest.raises(ConfigError, match="n1 is the only voter"):
+        set_aside(n1.config, "n1", tmp_path)

@@ -204,7 +204,7 @@ class TestRecovery:
     def test_an_old_copy_does_not_recover_by_an_entry_that_it_has_helped_to_commit(self):
         member = Member().follow()
         member.hear("n2", AppendEntries(2, 3, 2, 4, ((2, ENTRY),)))
-        member.raft.reminded(30)
+        member.raft.reminded("n2", 30)
         member.wait()
         assert (member.raft.applied_index, member.raft.is_trusted) == (4, False)
 
@@ -346,7 +346,7 @@ class TestGrantingVotes:
         member.wait()
         assert member.raft.has_founded
         assert WriteAheadLog.open(member.disk, member.identity)[1].voter is True
-        member.raft.reminded(5)
+        member.raft.reminded("n2", 5)
         member.wait()
         assert (member.raft.is_old_copy, member.raft.is_trusted) == (True, False)
         assert WriteAheadLog.open(member.disk, member.identity)[1].voter is False
@@ -747,9 +747,10 @@ class TestRoles:
         assert not member.raft.has_founded
 
     def test_a_leader_steps_down_on_learning_that_its_log_has_lost_entries(self, leader):
-        leader.raft.reminded(1)
+        leader.raft.disconnected("n2")
+        leader.raft.reminded("n2", 1)
         assert leader.raft.leads
-        leader.raft.reminded(2)
+        leader.raft.reminded("n2", 2)
         assert (leader.raft.leads, leader.raft.resignation) == (False, "its folder is an old copy")
 
     def test_an_acknowledgement_waiting_for_fsync_is_dropped_when_the_leader_disconnects(self, follower):
