@@ -105,7 +105,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
 
 
 def _is_alone_since_recovery(config: Config, node_id: str, folder: Path, voters: list[str]) -> bool:
-    """Whether the log lists only this voter, and the other saved `voters` are gone. If one runs, it can take over."""
+    """Whether the log lists only this voter, and none of the saved `voters` runs with the old cluster's log."""
     try:
         with StoredNode.open(folder) as stored:
             lists = [entry.voters for entry in stored.entries() if entry.voters]
@@ -114,7 +114,10 @@ def _is_alone_since_recovery(config: Config, node_id: str, folder: Path, voters:
     except DataFolderError, NotHeldError, SnapshotError:
         return False
     places = [(node.id, node.peer) for node in config.nodes if node.id in voters and node.id != node_id]
-    return lists[-1:] == [(node_id,)] and not any(map(may_have_log, ask_nodes(config, node_id, places).values()))
+    if lists[-1:] != [(node_id,)] or stored.damage is not None:
+        return False
+    greetings = ask_nodes(config, node_id, places).values()
+    return not any(may_have_log(one) and one.notice.binding != stored.binding for one in greetings)
 
 
 def saved_voters(config: Config, folder: Path) -> list[str]:

@@ -203,11 +203,17 @@ class VoterSide:
     def on_vote_reply(self, peer: str, reply: VoteReply) -> None:
         if not reply.granted:
             self.adopt_term(reply.term)
+        elif self._is_outdated(self._pre_ballot if reply.pre_vote else self._ballot):
+            return
         elif reply.pre_vote:
             if self._pre_ballot.count(peer, reply.term):
                 self._campaign_if_wanted()
         elif reply.term == self._core.term and self._core.role == CANDIDATE and self._ballot.count(peer, reply.term):
             self._core.vote_received(peer, reply.term)
+
+    def _is_outdated(self, ballot: Ballot) -> bool:
+        """Whether a snapshot has changed the voters since this member asked. The core would count by the new list."""
+        return ballot.voters != self._electorate.voters
 
     def on_timeout_now(self, peer: str, wish: TimeoutNow) -> None:
         """Campaigns at once for a leadership transfer. It skips the pre-vote, which fails while the leader is heard."""

@@ -13,6 +13,7 @@ from raftbook.cluster.replication.leader_side import LeaderSide
 from raftbook.cluster.replication.raft_node import RaftNode
 from raftbook.cluster.replication.replicator import Replicator
 from raftbook.cluster.replication.storage import log_records
+from raftbook.cluster.replication.voter_side import VoterSide
 from tests.cluster.explorer import node, world
 
 FAULTS = {}
@@ -166,3 +167,8 @@ def recovering_acknowledgements_count():
         return min(progress.match_index, replicator._journal.durable_index) if progress.is_trusted else 0
 
     yield patch.object(Replicator, "countable_match", countable_match)
+
+
+@fault
+def ballot_outlives_its_voters():
+    yield patch.object(VoterSide, "_is_outdated", lambda *_: False)

@@ -114,3 +114,14 @@ def test_rebuild_refuses_a_recovered_node_whose_list_of_voters_is_only_in_its_sn
     stop_into(tmp_path, world, n1)
     with pytest.raises(ConfigError, match="n1 is the only voter"):
         set_aside(n1.config, "n1", tmp_path)
+
+
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+def test_rebuild_refuses_a_recovered_node_while_the_others_only_catch_up_with_it(world, tmp_path):
+    n1, n2, _ = world.nodes.values()
+    do(world, "connect; flow; elect n1; flow; round; round; recover n1 0; flow; report n1; connect; beat")
+    flow_until(world, lambda: n2.journal.commit_index)
+    assert n1.raft.voters == ("n1",)
+    stop_into(tmp_path, world, n1)
+    with pytest.raises(ConfigError, match="n1 is the only voter"):
+        set_aside(n1.config, "n1", tmp_path)

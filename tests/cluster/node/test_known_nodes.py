@@ -73,3 +73,9 @@ def test_the_log_overrides_the_configured_list_of_founding_members():
     table = {"n1": FIRST, "n2": SECOND, "n3": FIRST._replace(node_id="n3")}
     assert founders_of(alone, table) == ("n1", "n3")
     assert founders_of(alone, {}) == ("n1",)
+
+
+@pytest.mark.parametrize(("is_voter", "founders"), [(True, ("n1", "n2")), (False, ("n1",))])
+def test_a_configured_node_that_was_added_later_is_a_founder_only_if_it_is_a_voter(is_voter, founders):
+    table = {"n1": FIRST, "n2": FIRST._replace(node_id="n2", is_voter=is_voter, added_at=3)}
+    assert founders_of(load_config("local-3", {}), table) == founders
