@@ -157,7 +157,7 @@ def vote_alone(config: Config, node_id: str, data_dir: Path | None, *, accept_lo
         if not storage.is_trusted:
             raise DataFolderError(
                 f"{node_id} was still catching up when it stopped, so much of the book may be missing in {folder}; "
-                "recover another node, or restore a backup"
+                "leave it stopped, and recover another node or restore a backup"
             )
         _check_majority_is_lost(config, node_id, storage)
         last_index, cluster_id = storage.journal.last_index, None

@@ -247,6 +247,12 @@ class FollowerSide:
             # snapshot. The leader sends it again if it is still needed.
             self._collected = None
             self._snapshots.drop_incoming()
+        elif info.index <= known.index:
+            # The leader's entries have overtaken the snapshot, so this state may have commands that it lacks.
+            self._collected = None
+            self._snapshots.drop_incoming()
+            known.commit(info.index)
+            self._answer_append(known.leader, info.index, info.index + 1, success=True)
         elif self._core.applied_index == self._journal.commit_index and self._journal.is_durable:
             self.installation = Installation(info, self._snapshots, self._replica)
 
@@ -269,9 +275,9 @@ class FollowerSide:
         for known in self._leaders.values():
             # The snapshot covers only committed entries, so our log now matches every leader's log up to its index.
             # Update the comparison with each leader: the current one may not be the snapshot's sender, and may not have
-            # sent anything lately.
+            # sent anything lately. An answer must not leave on a later connection, whose comparison starts anew.
             known.index = max(known.index, info.index)
-            if known.term == self._core.term:
+            if known.term == self._core.term and known.leader in self._transport.connected:
                 self._answer_append(known.leader, info.index, info.index + 1, success=True)
 
     def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
