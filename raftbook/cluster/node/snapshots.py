@@ -326,7 +326,7 @@ class NodeSnapshots:
         if failure is None:
             own, received = self.member.state, installation.state
             assert isinstance(received, StateMachine)
-            self.member.raft.install(installation)
+            self.member.install(installation)
             self.replaced.add((own if self.member.state is received else received).exchange)
             self._remove_superseded()
             self.jobs.succeeded(Job.INSTALLATION)

@@ -252,7 +252,7 @@ class FollowerSide:
             self._collected = None
             self._snapshots.drop_incoming()
             known.commit(info.index)
-            self._answer_append(known.leader, info.index, info.index + 1, success=True)
+            self._confirm(known, info.index)
         elif self._core.applied_index == self._journal.commit_index and self._journal.is_durable:
             self.installation = Installation(info, self._snapshots, self._replica)
 
@@ -275,10 +275,14 @@ class FollowerSide:
         for known in self._leaders.values():
             # The snapshot covers only committed entries, so our log now matches every leader's log up to its index.
             # Update the comparison with each leader: the current one may not be the snapshot's sender, and may not have
-            # sent anything lately. An answer must not leave on a later connection, whose comparison starts anew.
+            # sent anything lately.
             known.index = max(known.index, info.index)
-            if known.term == self._core.term and known.leader in self._transport.connected:
-                self._answer_append(known.leader, info.index, info.index + 1, success=True)
+            self._confirm(known, info.index)
+
+    def _confirm(self, known: KnownLeader, index: int) -> None:
+        """Confirms a snapshot. The answer must not leave on a later connection, whose comparison starts anew."""
+        if known.term == self._core.term and known.leader in self._transport.connected:
+            self._answer_append(known.leader, index, index + 1, success=True)
 
     def installation_failed(self, installation: Installation, *, lacks_space: bool) -> None:
         """Drops a snapshot that could not be prepared, and asks the leader to start again."""

@@ -168,7 +168,8 @@ class Node:
         """Does the next half of an installation. The first half stores the snapshot, and the second resets the log."""
         installation, self.world.entered = self.raft.installation, self
         if self.prepared is installation:
-            self.raft.install(installation)
+            self.member.install(installation)
+            require(self.member.identity.cluster_id or not self.state.cluster_id, f"{self} lacks its snapshot's id")
             self.step()
         else:
             installation.prepare()

@@ -55,3 +55,19 @@ def test_a_follower_catches_up_after_it_has_confirmed_a_snapshot_on_a_later_conn
     assert n3.raft.installation is None
     do(world, "meet n1 n3; release_all; flow; heal")
     assert n3.state.index == n1.state.index
+
+
+def test_a_follower_catches_up_if_the_connection_ends_as_entries_overtake_its_snapshot(world):
+    n1, _, n3 = world.nodes.values()
+    do(world, "connect; flow; elect n1; flow; round; round")
+    do(world, "hold all n1; submit n1 6; flow; hold n1 n3; time_out; meet n1 n2; flow; round; round")
+    do(world, "snapshot n1; round; round; hold_install n3; meet n1 n3; beat; flow")
+    do(world, "submit n1; round; snapshot n1; round; round; hang_up n1 n3; meet n1 n3; beat")
+    flow_until(world, lambda: any(type(one) is SnapshotChunk for one in world.wires["n1", "n3"]))
+    do(world, "release_all; hold n1 n3; flow; flow; beat; flow; hold_disk n3; report n3")
+    # One read has the second snapshot, the entry that overtakes it, and the end of the connection.
+    while n3.journal.last_index < n1.folder.snapshots.latest().index:
+        n3.receive("n1", world.wires["n1", "n3"].popleft())
+    assert n3.raft.holds_snapshot_of_another("n2")
+    do(world, "hang_up n3 n1; hang_up n1 n3; submit n1; flow; meet n1 n3; release_all; flow; flow; heal")
+    assert n3.state.index == n1.state.index
