@@ -52,7 +52,7 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     voters = saved_voters(config, folder)
     voter_count = len(voters) if node_id in voters else 0
     restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
-    if voter_count == 1 or _is_alone_since_recovery(config, node_id, folder, voters):
+    if voter_count == 1:
         raise ConfigError(
             f"{node_id} is the only voter of its cluster, so there is no peer to rebuild it from. Move {folder} "
             f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
@@ -66,6 +66,11 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
             f"`raftbook node recover`, and run `raftbook node join URL --id {node_id}`. If the other node's files are "
             f"lost too, stop it, move both folders away, and restore both nodes from one backup, this one with "
             f"{restore}"
+        )
+    if _is_alone_since_recovery(config, node_id, folder, voters):
+        raise ConfigError(
+            f"{node_id} is the only voter since its recovery, so there is no peer to rebuild it from. If the recovery "
+            "was a mistake, start the nodes of the old cluster, and try again"
         )
     if not folder.is_dir():
         raise DataFolderError(
@@ -108,14 +113,16 @@ def _is_alone_since_recovery(config: Config, node_id: str, folder: Path, voters:
     """Whether the log lists only this voter, and none of the saved `voters` runs with the old cluster's log."""
     try:
         with StoredNode.open(folder) as stored:
+            if stored.damage is not None or stored.binding is None or not stored.binding.is_recovered:
+                return False
             lists = [entry.voters for entry in stored.entries() if entry.voters]
-            if not lists and stored.snapshots and stored.binding is not None and stored.binding.is_recovered:
+            if not lists and stored.snapshots:
                 lists = [stored.replay(stored.snapshots[-1].index).finish().voters or ()]
-    except DataFolderError, NotHeldError, SnapshotError:
+    except NotHeldError, SnapshotError, StorageError:
+        return False  # Files that cannot be read are what a rebuild is for.
+    if lists[-1:] != [(node_id,)]:
         return False
     places = [(node.id, node.peer) for node in config.nodes if node.id in voters and node.id != node_id]
-    if lists[-1:] != [(node_id,)] or stored.damage is not None:
-        return False
     greetings = ask_nodes(config, node_id, places).values()
     return not any(may_have_log(one) and one.notice.binding != stored.binding for one in greetings)
 
@@ -202,8 +209,8 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
 def why_behind(node_id: str, journal: Journal, notice: ClusterNotice) -> str | None:
     """Returns the reason if the sender of `notice` has a better log than `journal`, or else None.
 
-    A deposed leader can have the longer log, or the later term, and yet lack accepted commands. Only the other end can
-    see that, from our committed entries. So that end must ask this node in turn.
+    A deposed leader can look newer, and yet lack committed entries. `recover` notices that only when it runs there, and
+    asks this node.
     """
     index = notice.commit_index
     lacks = f"It has committed entry {index:,}, which {node_id} lacks. Leave {node_id} stopped"

@@ -80,8 +80,8 @@ def known_nodes(
 def founders_of(config: Config, table: Mapping[str, NodeRecord]) -> tuple[str, ...]:
     """Return the founders, sorted. They vote until the log has a list of voters, which only an old log lacks.
 
-    They are the first nodes that the log added. One that was removed and added again as a voter has lost that
-    mark, so the configuration must name it. The configuration alone counts only while the log has no nodes.
+    They are the first nodes that the log added. One that was added again counts only if it is a voter, and the
+    configuration names it. The configuration alone counts only while the log has no nodes.
     """
     configured = {node.id for node in config.founders}
     first = min((record.added_at for record in table.values()), default=0)

@@ -280,7 +280,7 @@ class FollowerSide:
             self._confirm(known, info.index)
 
     def _confirm(self, known: KnownLeader, index: int) -> None:
-        """Confirms a snapshot. The answer must not leave on a later connection, whose comparison starts anew."""
+        """Confirms a snapshot only while its leader is connected. A later connection compares the logs anew."""
         if known.term == self._core.term and known.leader in self._transport.connected:
             self._answer_append(known.leader, index, index + 1, success=True)
 

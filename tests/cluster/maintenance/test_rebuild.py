@@ -2,6 +2,7 @@
 
 from contextlib import closing
 from datetime import UTC, datetime
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -9,9 +10,11 @@ import pytest
 from raftbook.cluster.config.cluster_file import load_config
 from raftbook.cluster.maintenance.repair import set_aside
 from raftbook.cluster.node.known_nodes import KeptNodes
+from raftbook.cluster.offline.node_folder import ReadOnlyDisk
 from raftbook.cluster.replication.storage.disk import FileDisk
-from raftbook.errors import ConfigError, DataFolderError
+from raftbook.errors import ConfigError, DataFolderError, StorageError
 from raftbook.vocabulary.records import NodeRecord
+from tests.cluster.offline.written_node import WrittenNode
 from tests.support.small_file_system import small_file_system
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
@@ -95,3 +98,11 @@ def test_rebuild_refuses_a_cluster_that_has_shrunk_whatever_the_configuration_li
         KeptNodes(9, table).write(disk)
     with pytest.raises(ConfigError, match=words):
         set_aside(config, "n1", tmp_path, NOW)
+
+
+def test_rebuild_moves_a_log_with_a_bad_sector_aside(tmp_path, monkeypatch):
+    WrittenNode(tmp_path / "n1").close()
+    with monkeypatch.context() as patch:
+        patch.setattr(ReadOnlyDisk, "read", read := Mock(side_effect=StorageError("Input/output error")))
+        assert set_aside(load_config("local-3", {}), "n1", tmp_path, NOW).is_dir()
+    assert read.called
