@@ -54,9 +54,10 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     restore = f"`raftbook restore BACKUP --same-cluster --config FILE --id {node_id}`"
     if voter_count == 1:
         raise ConfigError(
-            f"{node_id} is the only voter of its cluster, so there is no peer to rebuild it from. Move {folder} "
-            f"away. If other nodes have joined the cluster, run `raftbook node join URL --id {node_id}` with the URL "
-            f"of one of them. If not, go back to a backup with {restore}, or start {node_id} with an empty exchange"
+            f"{node_id} is the only voter of its cluster, so there is no peer to rebuild it from. Nothing was "
+            f"changed. Only if its files are damaged or wrong, move {folder} away. If other nodes have joined the "
+            f"cluster, run `raftbook node join URL --id {node_id}` with the URL of one of them. If not, go back to a "
+            f"backup with {restore}, or start {node_id} with an empty exchange"
         )
     if voter_count == 2:
         # A recovering node has no vote. So no leader could be elected to commit the entry that ends its recovery.
@@ -195,8 +196,9 @@ def _check_majority_is_lost(config: Config, node_id: str, storage: StorageFolder
     for electorate in (voters, tuple(record.node_id for record in table.values() if record.is_voter)):
         if any(node in electorate for node in running) and is_majority(electorate, {*running, node_id}):
             raise MajorityNeededError(
-                f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first. To "
-                "practise beside a cluster that runs, use `raftbook backup` and `raftbook restore`"
+                f"{_why_not_lost(node_id, greetings)}. If the logs of the others are of no use, stop them first: "
+                "orders that only they have are then lost. To practise beside a cluster that runs, use `raftbook "
+                "backup` and `raftbook restore`"
             )
     for (peer, (host, port)), greeting in greetings.items():
         if reason := why_behind(node_id, storage.journal, greeting.notice):

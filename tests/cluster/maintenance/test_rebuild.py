@@ -72,7 +72,7 @@ def test_rebuild_refuses_a_node_that_has_no_data(tmp_path):
 def test_rebuild_refuses_a_single_node_cluster(tmp_path):
     folder = tmp_path / "n1"
     folder.mkdir()
-    with pytest.raises(ConfigError, match=r"Move .* away.*`raftbook node join URL --id n1`.*`raftbook restore BACKUP"):
+    with pytest.raises(ConfigError, match=r"move .* away.*`raftbook node join URL --id n1`.*`raftbook restore BACKUP"):
         set_aside(load_config("single", {}), "n1", tmp_path, NOW)
     assert folder.is_dir()
 
