@@ -506,15 +506,14 @@ class World:
         found = inspect(trial.disk)
         if found is None or found.damage or not self._can_work([one for one in self.known if one is not node]):
             return
-        last_index = trial.open_folder().journal.last_index
+        folder, own = trial.open_folder(), node.folder.binding
+        if own is not None and own.is_recovered and folder.binding != own:
+            return  # These files are from before a restore or recovery, so the node would rightly be kept out.
+        last_index = folder.journal.last_index
         pairs = self._pairs(node, "all") | self._pairs("all", node)
         peers = [one for one in self.running if one.reported.get(node.node_id, 0) > last_index]
         peers = [one for one in peers if node.node_id in one.peers and not one.is_configured]
-        if (
-            not peers
-            or not pairs.isdisjoint(self.held)
-            or len(trial.open_folder().journal.newest_list.voters or self.founders) == 1
-        ):
+        if not peers or not pairs.isdisjoint(self.held) or len(folder.journal.newest_list.voters or self.founders) == 1:
             return
         if node.is_up:
             self._end(node, is_noticed=False)
