@@ -143,6 +143,19 @@ def test_a_node_with_an_id_follows_no_leader_that_has_proposed_another(world):
     assert n3.journal.command_at(index) == accepted
 
 
+@pytest.mark.parametrize("world", [Shape()], indirect=True)
+def test_two_nodes_hang_up_once_they_learn_that_their_ids_differ(world):
+    world.begin()
+    n1, n2, n3 = world.nodes.values()
+    do(world, "connect; flow; elect n3; flow; round; crash n3")
+    start_empty(world, n1, n2)
+    do(world, "meet n1 n2; flow; start n3; meet n2 n3; hold n3 n2; elect n1; flow")
+    assert n2.member.identity.cluster_id not in (None, n3.member.identity.cluster_id)
+    assert n3.connected == ()
+    do(world, "release n3 n2; flow")
+    assert n2.connected == ("n1",)
+
+
 def test_a_node_that_knows_its_cluster_does_not_recover_from_another(world):
     world.begin()
     n1, n2, n3, *_ = world.nodes.values()
