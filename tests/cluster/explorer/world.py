@@ -610,6 +610,7 @@ class World:
         known, rules = self.known, self.rules
         staying = [node for node in self.running if node.member.identity.is_fresh and node not in folders]
         staying = [node for node in staying if REBUILT_NAME in node.disk.names()]
+        staying = [node for node in staying if not node.raft._as_follower._collected]  # That snapshot is the old log.
         for node in self.running:
             if node not in staying:
                 self._end(node, is_noticed=True)
