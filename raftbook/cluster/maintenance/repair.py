@@ -68,10 +68,10 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
             f"lost too, stop it, move both folders away, and restore both nodes from one backup, this one with "
             f"{restore}"
         )
-    if _is_alone_since_recovery(config, node_id, folder, voters):
+    if _votes_alone(config, node_id, folder, voters):
         raise ConfigError(
-            f"{node_id} is the only voter since its recovery, so there is no peer to rebuild it from. If the recovery "
-            "was a mistake, start the nodes of the old cluster, and try again"
+            f"{node_id} is the only voter that its log lists, so there is no peer to rebuild it from. Nothing was "
+            "changed. If this log is an old copy, or was recovered by mistake, start the other nodes, and try again"
         )
     if not folder.is_dir():
         raise DataFolderError(
@@ -110,22 +110,22 @@ def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime
     return aside
 
 
-def _is_alone_since_recovery(config: Config, node_id: str, folder: Path, voters: list[str]) -> bool:
-    """Whether the log lists only this voter, and none of the saved `voters` runs with the old cluster's log."""
+def _votes_alone(config: Config, node_id: str, folder: Path, voters: list[str]) -> bool:
+    """Whether the log lists only this voter, and none of the saved `voters` runs with another or a later log."""
     try:
         with StoredNode.open(folder) as stored:
-            if stored.damage is not None or stored.binding is None or not stored.binding.is_recovered:
+            if stored.damage is not None:
                 return False
             lists = [entry.voters for entry in stored.entries() if entry.voters]
-            if not lists and stored.snapshots:
+            if not lists and stored.snapshots and stored.binding is not None and stored.binding.is_recovered:
                 lists = [stored.replay(stored.snapshots[-1].index).finish().voters or ()]
     except NotHeldError, SnapshotError, StorageError:
         return False  # Files that cannot be read are what a rebuild is for.
     if lists[-1:] != [(node_id,)]:
         return False
     places = [(node.id, node.peer) for node in config.nodes if node.id in voters and node.id != node_id]
-    greetings = ask_nodes(config, node_id, places).values()
-    return not any(may_have_log(one) and one.notice.binding != stored.binding for one in greetings)
+    notices = [one.notice for one in ask_nodes(config, node_id, places).values() if may_have_log(one)]
+    return all(one.binding == stored.binding and one.commit_index <= stored.last_index for one in notices)
 
 
 def saved_voters(config: Config, folder: Path) -> list[str]:

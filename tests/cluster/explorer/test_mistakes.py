@@ -125,3 +125,15 @@ def test_rebuild_refuses_a_recovered_node_while_the_others_only_catch_up_with_it
     stop_into(tmp_path, world, n1)
     with pytest.raises(ConfigError, match="n1 is the only voter"):
         set_aside(n1.config, "n1", tmp_path)
+
+
+@pytest.mark.parametrize("world", [Shape(founders=1, machines=3)], indirect=True)
+def test_rebuild_refuses_the_only_voter_until_the_added_voters_have_gone_on(world, tmp_path):
+    n1 = world.nodes["n1"]
+    do(world, "round; round; add n2 voter; crash n2; add n3 voter; crash n3; round; round")
+    stop_into(tmp_path, world, n1)
+    config = configuration("n1", tuple(world.nodes))
+    with pytest.raises(ConfigError, match="n1 is the only voter that its log lists"):
+        set_aside(config, "n1", tmp_path)
+    do(world, "start all" + "; round" * 8)
+    assert set_aside(config, "n1", tmp_path).is_dir()
