@@ -4,7 +4,7 @@ import pytest
 
 from raftbook.cluster.replication.network.messages import SnapshotChunk
 from raftbook.cluster.replication.syncobj import use_clock
-from tests.cluster.explorer.test_second_clusters import do, flow_until
+from tests.cluster.explorer.by_hand import do, flow_until
 from tests.cluster.explorer.world import Shape, World
 
 

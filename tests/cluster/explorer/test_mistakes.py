@@ -7,8 +7,8 @@ from raftbook.cluster.maintenance.repair import set_aside, vote_alone
 from raftbook.cluster.replication.network.inquiry import Greeting
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.errors import ConfigError, MajorityNeededError
+from tests.cluster.explorer.by_hand import do, flow_until
 from tests.cluster.explorer.node import configuration
-from tests.cluster.explorer.test_second_clusters import do, flow_until
 from tests.cluster.explorer.world import Shape, World
 
 

@@ -12,7 +12,7 @@ from raftbook.cluster.replication.network.binding import ID_LEVEL
 from raftbook.cluster.replication.syncobj import use_clock
 from raftbook.vocabulary import RawRun, encode_entry
 from tests.cluster.explorer import world as world_module
-from tests.cluster.explorer.lives import Life
+from tests.cluster.explorer.by_hand import do, flow_until
 from tests.cluster.explorer.node import EPOCH_NS
 from tests.cluster.explorer.world import TICK, Shape, World
 
@@ -26,19 +26,6 @@ def world(request):
     clock = use_clock(lambda: world.entered.now)
     yield world
     use_clock(clock)
-
-
-def do(world, actions):
-    for words in Life.read("cluster\n" + actions.replace(";", "\n")).actions:
-        world.do(words)
-
-
-def flow_until(world, is_done):
-    for _ in range(500):
-        if is_done():
-            return
-        world.flow(1)
-    pytest.fail(" | ".join(world.describe()))
 
 
 def start_empty(world, *nodes):
