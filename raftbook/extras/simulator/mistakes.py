@@ -22,7 +22,8 @@ def mistake(draw: Random, account: str, name: str) -> Command:
     key = commands.CreateKey(key_id, account, Role.ADMIN, ("*",), key_id.rjust(42, "A") + "A")
     choices: tuple[Command, ...] = (
         *(_ODD,) * 4,
-        *(order,) * 4,
+        order,
+        *(order._replace(client_order_id="the-same", quantity=Number(units, 0)) for units in (3, 4, 5)),
         order._replace(symbol="NONE"),
         order._replace(symbol="ACME", price=Number(100, 0)),
         order._replace(price=Number(1_001, 3)),
