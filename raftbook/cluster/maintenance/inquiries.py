@@ -54,6 +54,14 @@ def ask_nodes(
         return {place: greeting for place, greeting in zip(asked, greetings, strict=True) if greeting is not None}
 
 
+def places_of_peers(config: Config, node_id: str, table: Mapping[str, NodeRecord]) -> list[tuple[str, Address]]:
+    """Returns each other node of `table` and of the configuration, with each of its addresses."""
+    # Include the addresses from before a restore or recovery. The voters may still have them.
+    peers = known_nodes(config, node_id, table, with_observers=True).peers
+    configured = [(node.id, node.peer) for node in config.nodes if node.id != node_id]
+    return [(peer, address) for peer in peers for address in peers[peer]] + configured
+
+
 def ask_members(
     config: Config, node_id: str, table: Mapping[str, NodeRecord], binding: Binding | None
 ) -> dict[tuple[str, Address], Greeting]:
@@ -62,10 +70,7 @@ def ask_members(
     That includes a cluster that was recovered or restored from it. It tries the addresses in `table` and in the
     configuration, and takes a few seconds. Raises CertificateError if the configured TLS files are missing.
     """
-    # Ask at the addresses from before a restore or recovery too. The voters may still have them.
-    peers = known_nodes(config, node_id, table, with_observers=True).peers
-    later = [(node.id, node.peer) for node in config.nodes if node.id != node_id]  # The table may not have them yet.
-    greetings = ask_nodes(config, node_id, [(peer, address) for peer in peers for address in peers[peer]] + later)
+    greetings = ask_nodes(config, node_id, places_of_peers(config, node_id, table))
 
     def may_be_member(peer: str, greeting: Greeting) -> bool:
         if greeting.hello is None or continues(greeting, binding):

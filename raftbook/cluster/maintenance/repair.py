@@ -11,7 +11,14 @@ from typing import NamedTuple
 
 from raftbook.basics.file_names import REBUILT_NAME
 from raftbook.cluster.config.cluster import Address, Config
-from raftbook.cluster.maintenance.inquiries import STOP_PROXY, ask_members, ask_nodes, continues, may_have_log
+from raftbook.cluster.maintenance.inquiries import (
+    STOP_PROXY,
+    ask_members,
+    ask_nodes,
+    continues,
+    may_have_log,
+    places_of_peers,
+)
 from raftbook.cluster.member.signing_key import copy_key
 from raftbook.cluster.member.storage_folder import StorageFolder
 from raftbook.cluster.node.known_nodes import KeptNodes, founders_of
@@ -33,6 +40,7 @@ from raftbook.errors import (
     StateDivergedError,
     StorageError,
 )
+from raftbook.vocabulary.records import NodeRecord
 
 
 def set_aside(config: Config, node_id: str, data_dir: Path | None, now: datetime | None = None) -> Path:
@@ -123,18 +131,22 @@ def _votes_alone(config: Config, node_id: str, folder: Path, voters: list[str]) 
         return False  # Files that cannot be read are what a rebuild is for.
     if lists[-1:] != [(node_id,)]:
         return False
-    places = [(node.id, node.peer) for node in config.nodes if node.id in voters and node.id != node_id]
+    places = [place for place in places_of_peers(config, node_id, _saved_nodes(folder)) if place[0] in voters]
     notices = [one.notice for one in ask_nodes(config, node_id, places).values() if may_have_log(one)]
     return all(one.binding == stored.binding and one.commit_index <= stored.last_index for one in notices)
 
 
 def saved_voters(config: Config, folder: Path) -> list[str]:
     """Returns the voters in the folder's saved list of nodes, or else the configured ones. The log may be damaged."""
-    table = KeptNodes().nodes
-    if folder.is_dir():
-        with closing(FileDisk(folder)) as disk:
-            table = KeptNodes.read(disk).nodes
-    return [node.node_id for node in table.values() if node.is_voter] or [node.id for node in config.founders]
+    saved = [node.node_id for node in _saved_nodes(folder).values() if node.is_voter]
+    return saved or [node.id for node in config.founders]
+
+
+def _saved_nodes(folder: Path) -> Mapping[str, NodeRecord]:
+    if not folder.is_dir():
+        return {}
+    with closing(FileDisk(folder)) as disk:
+        return KeptNodes.read(disk).nodes
 
 
 class Recovered(NamedTuple):

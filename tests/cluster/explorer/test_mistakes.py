@@ -132,7 +132,7 @@ def test_rebuild_refuses_the_only_voter_until_the_added_voters_have_gone_on(worl
     n1 = world.nodes["n1"]
     do(world, "round; round; add n2 voter; crash n2; add n3 voter; crash n3; round; round")
     stop_into(tmp_path, world, n1)
-    config = configuration("n1", tuple(world.nodes))
+    config = n1.config  # It lists only n1, so the addresses of the others come from the folder.
     with pytest.raises(ConfigError, match="n1 is the only voter that its log lists"):
         set_aside(config, "n1", tmp_path)
     do(world, "start all" + "; round" * 8)
