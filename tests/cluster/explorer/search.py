@@ -30,7 +30,7 @@ THEMES = (
 RUSHES = ((0, 1, 2, 4, 8, ALL), (2, 5, 10, 20), (3, ALL, ALL), (1, 2, 3, 4, 6), (2, 4, 6, 8))
 """How much happens between two actions."""
 SHAPES_KEPT = 3
-"""A situation keeps a beginning for each of so many groups of shapes, since one shape may lead nowhere from there."""
+"""The number of beginnings that a situation keeps. They have different shapes, since one shape may lead nowhere."""
 
 
 def draw_beginning(random):

@@ -52,7 +52,7 @@ def test_a_follower_catches_up_after_it_has_confirmed_a_snapshot_on_a_later_conn
     assert n3.raft.installation.info.index == n3.state.index
     # It installs that without a connection. The answer waits for a sync, and leaves on the next connection.
     do(world, "hang_up n3 n1; hang_up n1 n3; release_all; hold_disk n3; report n3; flow; flow")
-    assert n3.raft.installation is None
+    assert n3.raft.installation is None, "the installation has ended"
     do(world, "meet n1 n3; release_all; flow; heal")
     assert n3.state.index == n1.state.index
 
